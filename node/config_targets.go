@@ -94,7 +94,8 @@ type Route struct {
 	HealthPath string `json:",omitempty"`
 	// Sticky keeps each user with one backend while that is healthy.
 	Sticky bool `json:",omitempty"`
-	// Replay records the WebSockets at Listen whose clients ask for it. See docs/guides/websockets.md.
+	// Replay resumes the WebSockets and streamed responses at Listen whose clients ask for it. See docs/guides/websockets.md and
+	// streamed-answers.md.
 	Replay bool `json:",omitempty"`
 	// LoginCookie is the name of the cookie that tells apart the users of those sessions. It needs Replay. Prefer LoginPath.
 	LoginCookie string `json:",omitempty"`

@@ -34,7 +34,7 @@ type proxyCommand struct {
 	Log           bool        `help:"Print each request, with its time in the queue and at the server."`
 	HealthPath    nonEmpty    `placeholder:"PATH" help:"A cheap page, such as /healthz, that shows whether a server is down or busy (default: HEAD /)."`
 	Sticky        bool        `help:"Keep each user with one server while that is healthy."`
-	Replay        bool        `help:"Record the WebSockets of pages that load /.aquifer/replay.js, so that they survive a lost network."`
+	Replay        bool        `help:"Let the WebSockets and streamed answers of pages that load /.aquifer/replay.js survive a lost network."`
 	LoginPath     nonEmpty    `placeholder:"PATH" help:"A page, such as /api/me, that returns the logged-in user as JSON. Named sessions need it."`
 	LoginField    nonEmpty    `placeholder:"NAME" help:"The field of that page with the user's ID, such as id or user.id."`
 	LoginCookie   nonEmpty    `placeholder:"NAME" help:"The cookie that holds a visitor's login. Prefer --login-path."`
@@ -185,7 +185,7 @@ func (*proxyCommand) examples() string {
   aquifer proxy http://gpu-1:8000 http://gpu-2:8000        balance two model servers
   aquifer proxy --max-concurrent 4 localhost:3000          further requests wait, fairly between clients
   aquifer proxy --listen :9000 localhost:3000              reachable from other machines
-  aquifer proxy --replay localhost:3000                    WebSockets resume after a lost network
+  aquifer proxy --replay localhost:3000                    WebSockets and streams resume after a lost network
 
 Clients change only the host and port, so leave a path such as /v1 or /mcp out of a server's URL.
 The node is temporary and ignores the settings in the environment. Its API and console are on port 8080,

@@ -96,3 +96,10 @@ func TestStatusIsNotOKWhileTheNodeIsNotReady(t *testing.T) {
 		t.Errorf("got %q, error %v", got, err)
 	}
 }
+
+func TestStatusCountsResumedAndLostAnswers(t *testing.T) {
+	s := nodeStatus{Traffic: client.TrafficReport{Routes: []client.RouteTraffic{{Name: "chat", ResumedAnswers: 7, LostAnswers: 1}, {Name: "shop"}}}}
+	if got := s.format("http://node"); !strings.Contains(got, "answers   chat: 7 resumed, 1 lost since the start\nmemory") {
+		t.Errorf("got\n%s", got)
+	}
+}

@@ -6,6 +6,7 @@ import "github.com/prometheus/client_golang/prometheus"
 type trafficCollector struct {
 	service                                   *Service
 	gaveUp, wait, backend, unsent, overloaded *prometheus.Desc
+	resumed, lost                             *prometheus.Desc
 }
 
 func newTrafficCollector(s *Service) *trafficCollector {
@@ -24,12 +25,16 @@ func newTrafficCollector(s *Service) *trafficCollector {
 			"Estimated backend time of a route's requests that gave up or were rejected before they were sent."),
 		overloaded: describe("aquifer_route_overloaded",
 			"1 while many of a route's requests wait over a second, give up or are rejected, and else 0."),
+		resumed: describe("aquifer_route_resumed_answers_total",
+			"Streamed answers that a page has resumed after its connection failed."),
+		lost: describe("aquifer_route_lost_answers_total",
+			"Streamed answers whose page has not returned within five minutes, or before they exceeded a limit."),
 	}
 }
 
 // Describe implements prometheus.Collector.
 func (c *trafficCollector) Describe(out chan<- *prometheus.Desc) {
-	for _, desc := range [...]*prometheus.Desc{c.gaveUp, c.wait, c.backend, c.unsent, c.overloaded} {
+	for _, desc := range [...]*prometheus.Desc{c.gaveUp, c.wait, c.backend, c.unsent, c.overloaded, c.resumed, c.lost} {
 		out <- desc
 	}
 }
@@ -47,5 +52,8 @@ func (c *trafficCollector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(c.backend, prometheus.CounterValue, totals.BackendSeconds, name)
 		out <- prometheus.MustNewConstMetric(c.unsent, prometheus.CounterValue, totals.UnsentSeconds, name)
 		out <- prometheus.MustNewConstMetric(c.overloaded, prometheus.GaugeValue, overloaded, name)
+		resumed, lost := c.service.Answers().Counts(name)
+		out <- prometheus.MustNewConstMetric(c.resumed, prometheus.CounterValue, float64(resumed), name)
+		out <- prometheus.MustNewConstMetric(c.lost, prometheus.CounterValue, float64(lost), name)
 	}
 }

@@ -101,7 +101,7 @@ func (a *Answer) remove() {
 // lose removes an answer that no client has cancelled.
 func (a *Answer) lose() {
 	if a.listed() && !a.delivered {
-		a.table.count(a.request.Route, lost)
+		a.table.lost[a.request.Route]++
 	}
 	a.remove()
 }

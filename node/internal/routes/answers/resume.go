@@ -63,7 +63,7 @@ func (a *Answer) Resume(offset int64) (Rest, error) {
 	defer a.table.mu.Unlock()
 	if !a.wasResumed && (missedBytes || len(a.connections) == 0) { // a client also resumes a stream that is merely quiet
 		a.wasResumed = true
-		a.table.count(a.request.Route, resumed)
+		a.table.resumed[a.request.Route]++
 	}
 	return rest, nil
 }

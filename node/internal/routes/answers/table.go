@@ -42,33 +42,26 @@ type Config struct {
 type Table struct {
 	cfg      Config
 	limit    usage
-	outcomes *prometheus.CounterVec
 	warnings ratelog.Limiter
 
 	mu        sync.Mutex // guards what follows, and the marked fields of the answers
 	byID      map[string]*Answer
 	total     usage
 	byVisitor map[string]usage
-	counts    map[outcome]int64
+	resumed   map[string]int64 // by route
+	lost      map[string]int64 // likewise
 }
 
 // usage is a number of answers, and the bytes that they keep.
 type usage struct{ answers, bytes int64 }
 
-type outcome struct{ route, name string }
-
-// The names of outcomes.
-const resumed, lost = "resumed", "lost"
-
 // NewTable returns an empty Table.
 func NewTable(c Config) *Table {
-	t := &Table{cfg: c, byID: map[string]*Answer{}, byVisitor: map[string]usage{}, counts: map[outcome]int64{}}
+	t := &Table{cfg: c, byID: map[string]*Answer{}, byVisitor: map[string]usage{}, resumed: map[string]int64{}, lost: map[string]int64{}}
 	t.limit = usage{cmp.Or(c.MemoryLimit, unlimitedMemory) / memoryPerAnswer, max(c.MaxBytes, minBytes)}
-	auto := promauto.With(c.Registerer)
-	t.outcomes = auto.NewCounterVec(prometheus.CounterOpts{
-		Name: "aquifer_route_answers_total", Help: "Answers to pages whose connection failed, by outcome: resumed, lost.",
-	}, []string{"route", "outcome"})
-	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "aquifer_answers_kept", Help: "Answers that pages can resume at this node."}, func() float64 {
+	promauto.With(c.Registerer).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "aquifer_answers_kept", Help: "Answers that pages can resume at this node.",
+	}, func() float64 {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		return float64(t.total.answers)
@@ -123,17 +116,11 @@ func (t *Table) charge(q Request, more usage) bool {
 	return true
 }
 
-// count records an outcome. The caller holds t.mu.
-func (t *Table) count(route, name string) {
-	t.counts[outcome{route, name}]++
-	t.outcomes.WithLabelValues(route, name).Inc()
-}
-
 // Counts returns how many answers of a route were resumed and lost since the node started.
-func (t *Table) Counts(route string) (resumedAnswers, lostAnswers int64) {
+func (t *Table) Counts(route string) (resumed, lost int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.counts[outcome{route, resumed}], t.counts[outcome{route, lost}]
+	return t.resumed[route], t.lost[route]
 }
 
 // Node returns this node's value of NodeHeader.

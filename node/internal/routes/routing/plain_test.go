@@ -162,7 +162,7 @@ func TestNavigationIncludesTheFilesOfAPage(t *testing.T) {
 }
 
 func TestPathMakesNoModelCallAtAPortWithReplay(t *testing.T) {
-	sdk, browser := job.Header{Name: "X-Stainless-Lang", Value: "js"}, job.Header{Name: "User-Agent", Value: "Mozilla/5.0"}
+	sdk, browser := job.Header{Name: "Anthropic-Version"}, job.Header{Name: "User-Agent", Value: "Mozilla/5.0"}
 	for name, tt := range map[string]struct {
 		edit  func(*Config, *job.Request)
 		plain bool

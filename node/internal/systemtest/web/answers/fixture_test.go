@@ -40,6 +40,7 @@ func withReplay(c *node.Config) {
 
 func newSite(t *testing.T, f *nodetest.Fleet) *site {
 	s := &site{Fleet: f, t: t}
+	f.Net.MachineAt("backend.test", "10.0.0.1")
 	t.Cleanup(fixture.StartServer(t, f, "backend.test", s.backend))
 	return s
 }

@@ -1,7 +1,11 @@
 package answers_test
 
 import (
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -76,4 +80,48 @@ func TestStoppingMemberFinishesItsAnswersButNotItsFeeds(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRepeatJoinsWhileEachMemberSendsItsOwnRequests(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "aquifer.yaml")
+	fixture.RunCluster(t, "static", 2, func(t *testing.T, c *fixture.Cluster) {
+		s := newSite(t, c.Fleet)
+		for _, c.Node = range c.Nodes {
+			c.LoadYAML(path, `routes: {chat: {url: "http://backend.test", listen: ":3000", replay: true}}`)
+		}
+		for _, c.Node = range c.Nodes {
+			c.CallPort("GET", "/").Want(t, 200, "")
+		}
+		time.Sleep(5 * time.Second)
+		s.newPage("POST", "think=3&events=2").start(c.Nodes[0]).away(0).send(c.Nodes[1]).expectWhole(events(2, 0)).expectBackend(1, 0)
+	}, func(c *node.Config) { c.ConfigPath = path })
+}
+
+func TestGeneratedCutsChangeNoByte(t *testing.T) {
+	inCluster(t, func(s *site, a, b, c *nodetest.Node) {
+		const pages = 20
+		seed := rand.Uint64()
+		s.t.Log("seed", seed)
+		var reading sync.WaitGroup
+		for i := range pages {
+			random := rand.New(rand.NewPCG(seed, uint64(i)))
+			anyNode := func() *nodetest.Node { return []*nodetest.Node{a, b, c}[random.IntN(3)] }
+			reading.Go(func() {
+				count, size := 1+random.IntN(12), 1<<random.IntN(17)
+				query := fmt.Sprintf("events=%d&size=%d&%s", count, size, []string{"gzip", "identity"}[random.IntN(2)])
+				p, want := s.newPage([]string{"GET", "POST"}[random.IntN(2)], query).send(anyNode()), events(count, size)
+				for range 4 {
+					p.read(random.IntN(len(want) - len(p.text)))
+					if silent := random.IntN(2) == 0; !silent {
+						p.hangUp()
+					}
+					time.Sleep(time.Duration(random.IntN(4)) * time.Second)
+					p.resume(anyNode(), 200)
+				}
+				p.expectWhole(want).cancel(anyNode(), 204)
+			})
+		}
+		reading.Wait()
+		s.expectBackend(1+pages, 0)
+	})
 }

@@ -31,7 +31,7 @@ func TestAnswerFlowsBeyondALimit(t *testing.T) {
 			atOneNode(t, func(s *site, n *nodetest.Node) {
 				if name == "disk" {
 					n.MayFail = true
-					n.Disk.Resize(n.Disk.Used())
+					n.Disk.Resize(1)
 					defer n.Disk.Resize(1 << 30)
 				}
 				s.newPage("POST", "events=9").send(n).read(1).away(time.Minute).resume(n, 200).expectWhole(events(9, 0)).cancel(n, 204)
