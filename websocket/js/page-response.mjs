@@ -94,8 +94,7 @@ function bodyStream(chunks, reader, signal) {
     type: "bytes",
     cancel: () => reader.cancel(),
     async pull(controller) {
-      let { value } = await chunks.read();
-      while (value?.length === 0) ({ value } = await chunks.read()); // a byte stream rejects an empty chunk
+      const { value } = await chunks.read();
       signal?.throwIfAborted();
       if (value) return controller.enqueue(new Uint8Array(value)); // it detaches the buffer, which may be shared
       if (reader.error) throw reader.error;

@@ -9,6 +9,7 @@ import { openPage, RESET, replayFetch, resumeAnswer } from "./fake-network.mjs";
 
 const POST = { method: "POST" };
 const JSON_POST = { method: "POST", headers: { "content-type": "application/json" }, body: "{}" };
+const PADDED = { "x-aqueduct-stream-padding": "1" };
 const sha256 = (text) => createHash("sha256").update(text).digest("hex").slice(0, 32);
 const unreachable = (call) => call.fail(new TypeError("unreachable"));
 
@@ -108,12 +109,12 @@ test("a POST gets no mark if it must evict a cached response", async (t) => {
 
 test("a broken stream resumes at its offset, and frees the copy", async (t) => {
   const f = await streaming(t, { headers: { authorization: "Bearer 1" } });
-  f.on.resume = (call) => call.keep().write("").write("!").end();
+  f.on.resume = (call) => call.keep(PADDED).write("").write("\n!").end();
   f.first.fail();
   await f.assertClean();
   const [{ query, secret, init }] = f.resume;
   assert.deepEqual([f.result, f.request.length, sha256(secret), init.headers.authorization], ["é!", 1, f.first.id, "Bearer 1"]);
-  assert.deepEqual(query, { node: "n1", offset: "2", next: sha256(f.cancel[0].secret.split(",")[0]) });
+  assert.deepEqual(query, { node: "n1", offset: "2", pad: "1", next: sha256(f.cancel[0].secret.split(",")[0]) });
   if (AbortSignal.any) assert.deepEqual(getEventListeners(f.stop.signal, "abort"), []);
 });
 
@@ -207,7 +208,7 @@ test("resumed connections that break at once are misses", async (t) => {
 test("the checks of a silent stream back off, and a page that wakes up checks at once", async (t) => {
   const f = await streaming(t);
   const start = f.now;
-  f.on.resume = (call) => call.keep();
+  f.on.resume = (call) => call.keep(PADDED).write("\n");
   await f.pass(115_000);
   f.dispatch("online");
   await f.pass();
@@ -319,4 +320,13 @@ test("a name belongs to its newest request, until the node has lost that", async
   await f.pass();
   f.on.resume = (call) => call.echo(404);
   assert.deepEqual([(await resumeAnswer("chat")).status, f.resume[0].id, f.stored.size], [204, f.request[1].id, 0]);
+});
+
+test("a page that returns from the back/forward cache uses the secrets that a later page has stored", async (t) => {
+  const f = await streaming(t, { replayName: "chat" });
+  const [[key, state]] = f.stored;
+  f.stored.set(key, JSON.stringify({ ...JSON.parse(state), secrets: ["third", "fourth"] }));
+  f.first.fail();
+  await f.pass();
+  assert.equal(f.resume[0].secret, "third");
 });

@@ -25,6 +25,7 @@ export class ResumingReader {
   /** @type {ReadableStreamDefaultReader<Uint8Array> | undefined} */
   #body;
   #offset = 0;
+  #padding = 0; // bytes that precede the body on this connection
   #sentRequest = false;
   #beganOffline = false;
 
@@ -54,7 +55,7 @@ export class ResumingReader {
     const kept = this.#handle.noteNode(response);
     this.#handle.update({ needsCookies: false });
     if (kept) {
-      this.#body = response.body?.getReader();
+      this.#useBody(response);
     } else {
       this.#detach();
       this.#handle.forget();
@@ -133,10 +134,22 @@ export class ResumingReader {
     }
   }
 
+  /** @param {Response} response */
+  #useBody({ body, headers }) {
+    this.#body = body?.getReader();
+    this.#padding = Number(headers.get(`${STREAM_HEADER}-padding`));
+  }
+
   /** @returns {Promise<Progress>} */
   async #readConnection() {
     try {
-      return { chunk: (await this.#body?.read())?.value };
+      for (const body = this.#body; ; ) {
+        const received = (await body?.read())?.value;
+        if (!received || body !== this.#body) return {};
+        const chunk = received.subarray(this.#padding);
+        this.#padding -= received.length - chunk.length;
+        if (chunk.length > 0) return { chunk };
+      }
     } catch (error) {
       return { error };
     }
@@ -171,7 +184,7 @@ export class ResumingReader {
         delay = policy.responded(status, { failed: !pending, nodeKnown: Boolean(this.#handle.state.node) });
       }
       if (response) {
-        this.#body = response.body?.getReader();
+        this.#useBody(response);
         pending = this.#readConnection();
       }
       if (pending) delay ??= policy.nextSilence();

@@ -100,9 +100,11 @@ export class StreamHandle {
    * @param {AbortSignal} signal
    */
   async resume(offset, signal) {
-    const [current, following] = this.state.secrets;
+    const stored = this.name ? loadState(this.name) : null; // another page of the tab may have spent secrets
+    const [current, following] = (stored ?? this.state).secrets;
     const url = this.#url("");
     url.searchParams.set("next", hashSecret(following));
+    url.searchParams.set("pad", "1"); // Firefox withholds the headers until the body's first byte
     if (!this.state.needsCookies) url.searchParams.set("offset", String(offset));
     const response = await this.#send(url, current, { signal });
     if (response && [200, 202, 403, 409].includes(this.statusOf(response))) {
