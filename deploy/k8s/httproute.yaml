@@ -13,7 +13,7 @@ spec:
         - path: {type: PathPrefix, value: /jobs}
         - path: {type: PathPrefix, value: /via}
         - path: {type: Exact, value: /proxy}
-        - path: {type: Exact, value: /results}
+        - path: {type: PathPrefix, value: /results}
         - path: {type: Exact, value: /websocket}
       backendRefs:
         - {name: aquifer, port: 8080}

@@ -12,6 +12,7 @@
 //	GET  /jobs/{id}                   get a job
 //	GET  /jobs/{id}/stream            stream a job's events as server-sent events
 //	GET  /results                     get the result for an idempotency key
+//	GET  /results/call                get the result of a route's call by its headers
 //	POST /jobs/{id}/redrive           run a finished job again: 201
 //	POST /jobs/{id}/webhook/redrive   deliver a finished job's result again: 202
 //	POST /jobs/{id}/webhook/cancel    drop a pending delivery: 200

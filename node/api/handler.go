@@ -127,7 +127,9 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 	if h.Clients != nil {
 		response := h.aboutJob("GET /jobs/{id}/response", lookup.response)
 		response.BackendAuth, response.MarkAdmin, response.Browser = true, true, mux.Relay
-		all = append(all, response)
+		result := h.forUsers("GET /results/call", mux.UserHeader, h.callResult)
+		result.BackendAuth, result.MarkAdmin = true, true
+		all = append(all, response, result)
 	}
 	if h.Pools != nil {
 		all = append(all,

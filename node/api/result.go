@@ -6,6 +6,7 @@ import (
 	"net/url"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -22,6 +23,20 @@ func (h lookup) result(w http.ResponseWriter, r *http.Request) int {
 	w.Header().Set("Content-Type", "application/json")
 	_, _ = io.WriteString(w, text+"\n") // a disconnected client cannot be sent an error
 	return http.StatusOK
+}
+
+// callResult serves GET /results/call, which is GET /results for a client that has only the headers of its route call.
+func (h *handler) callResult(w http.ResponseWriter, r *http.Request) int {
+	name := r.Header.Get("Idempotency-Key")
+	if name == "" {
+		return h.fail(w, r, fault.New(fault.Invalid, "the header Idempotency-Key is required"))
+	}
+	w.Header().Set(aqueductPrefix+"Lookup", "call") // distinguishes the node from a site that serves any path
+	w.Header().Set("Cache-Control", "no-store")
+	query := url.Values{"user_id": {routing.UserOf(r.Header)}, "idempotent_key": {name}}
+	r = r.Clone(r.Context())
+	r.URL.Path, r.URL.RawPath, r.URL.RawQuery = "/results", "", query.Encode() // peers of every release serve this
+	return h.withSecondLookup(lookup.result)(w, r)
 }
 
 // keyOf parses the idempotency key from the query string. The parameters have the same names as the fields of a job. As in a

@@ -34,8 +34,7 @@ func (r *reconnector) reset() { r.failures = 0 }
 
 // wait waits before the request that follows err. It reports false if the time is up or ctx has ended.
 func (r *reconnector) wait(ctx context.Context, err error) bool {
-	op, ok := errors.AsType[*net.OpError](err)
-	if connected := !ok || op.Op != "dial"; connected && time.Since(r.lastStart) >= healthyAfter {
+	if !isDialError(err) && time.Since(r.lastStart) >= healthyAfter {
 		r.reset()
 	}
 	if r.failures == 0 {
@@ -53,6 +52,11 @@ func (r *reconnector) wait(ctx context.Context, err error) bool {
 	r.failures++
 	r.lastStart = time.Now()
 	return true
+}
+
+func isDialError(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
 }
 
 // isTransient reports whether another request for a job's response may succeed after err.

@@ -29,7 +29,10 @@ type Response struct {
 func (c *Client) Response(ctx context.Context, id string) (*Response, error) {
 	d := newDownload(ctx, DefaultReconnectTimeout)
 	d.client, d.id = c, id
-	resp, err := d.open(nil)
+	resp, err := d.open()
+	for err != nil && d.watchdog.dropped() {
+		resp, err = d.open()
+	}
 	if err != nil {
 		return nil, d.fail(err)
 	}
@@ -59,6 +62,8 @@ type download struct {
 	detach func() bool // stops conns from ending with caller
 
 	reconnect reconnector
+	watchdog  watchdog
+	attempt   string // empty until the response has begun
 	offset    int64
 	reader    *io.PipeReader
 	writer    *io.PipeWriter
@@ -85,10 +90,21 @@ func (d *download) fail(err error) error {
 	return err
 }
 
-// open requests the job's response.
-func (d *download) open(query url.Values) (*http.Response, error) {
-	q := request{method: http.MethodGet, path: pathOf(d.id) + "/response", query: query, header: d.header}
-	resp, err := d.client.send(d.conns, q)
+// rest returns the request for the part of the job's response that has not arrived.
+func (d *download) rest() request {
+	q := request{method: http.MethodGet, path: pathOf(d.id) + "/response", header: d.header}
+	if d.attempt != "" {
+		q.query = url.Values{"offset": {strconv.FormatInt(d.offset, 10)}, "attempt": {d.attempt}}
+	}
+	return q
+}
+
+// open requests the rest of the job's response.
+func (d *download) open() (*http.Response, error) {
+	q, conn := d.rest(), d.watchdog.connect(d.conns)
+	stop := d.watchdog.watch(d.client, q)
+	defer stop()
+	resp, err := d.client.send(conn, q)
 	if err == nil && resp.StatusCode != http.StatusOK {
 		defer resp.Body.Close()
 		return nil, d.client.responseError(q, resp)
@@ -109,11 +125,12 @@ func (d *download) start(first *http.Response) io.ReadCloser {
 			time.AfterFunc(closeGrace, d.abort)
 		}
 	})
-	body, attempt := first.Body, header(first.Header, "Attempt")
+	body := first.Body
+	d.attempt = header(first.Header, "Attempt")
 	go func() {
 		defer close(d.done)
 		defer d.abort()
-		err := d.copy(body, attempt)
+		err := d.copy(body)
 		stop()
 		left := err != nil && d.caller.Err() != nil
 		if left {
@@ -128,9 +145,9 @@ func (d *download) start(first *http.Response) io.ReadCloser {
 }
 
 // copy writes body to d, and continues from the offset whenever a connection breaks.
-func (d *download) copy(body io.ReadCloser, attempt string) error {
+func (d *download) copy(body io.ReadCloser) error {
 	for {
-		_, err := io.Copy(d, body)
+		_, err := io.Copy(d, watchedBody{d, body})
 		_ = body.Close() // the copy's result decides
 		if err == nil || d.client == nil {
 			return err
@@ -140,11 +157,24 @@ func (d *download) copy(body io.ReadCloser, attempt string) error {
 			if !isTransient(err) || !d.reconnect.wait(d.conns, err) {
 				return fmt.Errorf("%w: cannot resume the response at byte %d: %w", io.ErrUnexpectedEOF, d.offset, err)
 			}
-			query := url.Values{"offset": {strconv.FormatInt(d.offset, 10)}, "attempt": {attempt}}
-			resp, err = d.open(query) //nolint:bodyclose // the next iteration closes it
+			resp, err = d.open() //nolint:bodyclose // the next iteration closes it
 		}
 		body = resp.Body
 	}
+}
+
+// watchedBody is the body of a download's current connection.
+type watchedBody struct {
+	d    *download
+	body io.Reader
+}
+
+func (b watchedBody) Read(p []byte) (int, error) {
+	if b.d.client != nil {
+		stop := b.d.watchdog.watch(b.d.client, b.d.rest())
+		defer stop()
+	}
+	return b.body.Read(p)
 }
 
 // Write passes p to the caller, or discards it once the caller has left.

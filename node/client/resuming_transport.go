@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -37,6 +36,9 @@ const (
 // response, and resumes a broken body at its offset. If an SDK retries a call that got no response from its job, the retry joins it.
 // Closing a body early or ending its context cancels the job, unless the body ends within 250 ms or the caller set the key.
 // Close waits for that. A call whose context ends before the response starts keeps running.
+//
+// A connection that has died silently is replaced. A web request, as on a route with api: http, is not resumed, and reaches its
+// backend again only if its method is safe.
 //
 // The transport holds each request's body in memory. It removes Accept-Encoding, so that Base negotiates and decodes gzip.
 type ResumingTransport struct {
@@ -78,10 +80,8 @@ func (t *ResumingTransport) RoundTrip(req *http.Request) (*http.Response, error)
 	if ownKey {
 		call.Header.Set(keyHeader, t.keyFor(call, body))
 	}
-	resp, err := base.RoundTrip(withBody(call, body))
-	for err != nil && d.reconnect.wait(d.conns, err) {
-		resp, err = base.RoundTrip(withBody(call, body))
-	}
+	node := &Client{MaxBytes: maxErrorBytes, base: req.URL.Scheme + "://" + req.URL.Host + prefix, transport: base}
+	resp, err := d.sendCall(node, call, body)
 	if ownKey && (err != nil || outcomeUnknown(resp)) {
 		t.remember(call, body)
 	}
@@ -91,7 +91,6 @@ func (t *ResumingTransport) RoundTrip(req *http.Request) (*http.Response, error)
 
 	d.id, d.header = header(resp.Header, "Job-Id"), followUpHeader(call.Header)
 	if d.id != "" && header(resp.Header, "Attempt") != "" {
-		node := &Client{MaxBytes: maxErrorBytes, base: req.URL.Scheme + "://" + req.URL.Host + prefix, transport: base}
 		if resp.Header.Get("Content-Encoding") == "" { // the node's offsets count decoded bytes
 			d.client = node
 		}
@@ -119,17 +118,6 @@ func readBody(req *http.Request) ([]byte, error) {
 		return nil, fmt.Errorf("request body: %w", err)
 	}
 	return body, nil
-}
-
-// withBody returns a copy of req with an unread body.
-func withBody(req *http.Request, body []byte) *http.Request {
-	r := req.WithContext(req.Context())
-	r.ContentLength, r.Body, r.GetBody = int64(len(body)), nil, nil
-	if len(body) > 0 {
-		r.Body = io.NopCloser(bytes.NewReader(body))
-		r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
-	}
-	return r
 }
 
 // followUpHeader keeps the credentials for the node and for any gateway, and drops what describes the call.

@@ -26,9 +26,16 @@ type step func(*http.Request) (*http.Response, error)
 type scriptedNode struct {
 	steps []step
 	got   []sent
+	probe step // responds to the watchdog, whose requests are not recorded; nil fails them
 }
 
 func (n *scriptedNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	if _, limited := r.Context().Deadline(); limited && r.Method == http.MethodGet {
+		if n.probe == nil {
+			return nil, errCut
+		}
+		return n.probe(r)
+	}
 	var body []byte
 	if r.Body != nil {
 		body, _ = io.ReadAll(r.Body)
@@ -291,4 +298,42 @@ func TestResumingTransportKeepsOrderKeysApart(t *testing.T) {
 	if n.key(2) != n.key(1) {
 		t.Errorf("the retry has the idempotency key %q, want %q", n.key(2), n.key(1))
 	}
+}
+
+func TestResumingTransportDropsAQuietConnectionOnlyIfTheNodeIsAhead(t *testing.T) {
+	for name, c := range map[string]struct {
+		probe step
+		want  string
+	}{
+		"more bytes":  {relayed("two", time.Hour, io.EOF), "onetwo"},
+		"the end":     {relayed("", 0, io.EOF), "onetwo"},
+		"broke off":   {plain(502, `{"error":"no"}`), "onetwo"},
+		"quiet":       {relayed("", time.Hour, io.EOF), "one"},
+		"not kept":    {plain(410, `{"error":"gone"}`), "one"},
+		"a gateway":   {plain(502, "<html>"), "one"},
+		"a site":      {plain(200, "<html>"), "one"},
+		"unreachable": {lost(time.Hour, errCut), "one"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n, rt := resuming(relayed("one", 10*time.Minute, io.EOF), relayed("two", 0, io.EOF))
+			n.probe = c.probe
+			if body, err := readRoute(t.Context(), rt); body != c.want || err != nil {
+				t.Errorf("%s: got %q, %v, want %q", name, body, err, c.want)
+			}
+		})
+	}
+}
+
+func TestResumingTransportMarksOnlyARepeatThatMayHaveArrived(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, rt := resuming(lost(0, &net.OpError{Op: "dial", Err: io.EOF}), lost(0, errCut), relayed("", 0, io.EOF, "X-Aqueduct-Resent", "rejected"))
+		if _, err := readRoute(t.Context(), rt); err != errCut {
+			t.Fatalf("got %v, want the error of the lost connection", err)
+		}
+		for i, want := range []string{"", "", "true"} {
+			if got := n.got[i].header.Get("X-Aqueduct-Resent"); got != want {
+				t.Errorf("request %d has the mark %q, want %q", i, got, want)
+			}
+		}
+	})
 }

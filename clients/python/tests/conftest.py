@@ -41,6 +41,7 @@ def run_node(directory: Path, target: Target, more_routes: str = "", **settings:
     port = free_port()
     config = directory / "aquifer.yaml"
     routes = "".join(f'  {name}: {{url: "{target.url}"}}\n' for name in ("mock", "openai", "anthropic"))
+    routes += f'  web: {{url: "{target.url}", api: http}}\n'
     config.write_text("defaults: {rps: 1000, max_concurrent: 100}\nroutes:\n" + routes + more_routes)
     env = {"AQUIFER_LISTEN": f"127.0.0.1:{port}", "AQUIFER_ALLOWED_URL_DOMAINS": "127.0.0.1"} | settings
     log = directory / "log"

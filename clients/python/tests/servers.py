@@ -114,6 +114,7 @@ class Proxy(socketserver.ThreadingTCPServer):
         self.port = port
         self.budgets: deque[int] = deque()
         self.down = False
+        self.silent = False  # a cut by a budget leaves the connection open
         self.sent = b""
         self.on_request: Callable[[], None] = lambda: None
         self.clients: set[socket.socket] = set()
@@ -140,6 +141,8 @@ class _ProxyHandler(socketserver.BaseRequestHandler):
             while data := node.recv(65536):
                 if budgets and budgets[0] < len(data):
                     self.request.sendall(data[: budgets.popleft()])
+                    while self.server.silent and node.recv(65536):
+                        pass
                     break
                 if budgets:
                     budgets[0] -= len(data)

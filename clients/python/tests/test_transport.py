@@ -195,3 +195,39 @@ def test_close_just_before_the_end_cancels_nothing(
     http.post(CALL)
     assert b"/cancel" not in proxy.sent
     assert len(proxy.clients) == 1
+
+
+def test_web_request_runs_once(http: httpx2.Client, target: Target, proxy: Proxy) -> None:
+    proxy.budgets.append(0)
+    with pytest.raises(httpx2.TransportError):
+        http.post("/via/web/orders")
+    assert len(target.calls) == 1
+
+
+@pytest.fixture
+def early_probes(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("_MIN_PROBE_DELAY", "_PROBE_TIMEOUT", "_GRACE"):
+        monkeypatch.setattr(f"aquifer._watchdog.{name}", 0.05)
+
+
+@pytest.mark.usefixtures("early_probes")
+def test_silent_cuts_are_resumed(http: httpx2.Client, target: Target, proxy: Proxy) -> None:
+    proxy.silent = True
+    for budget in (0, 70_000):
+        body = random.randbytes(100_000)
+        target.replies.append(Reply([body]))
+        proxy.budgets.append(budget)
+        assert http.post(CALL).content == body
+    assert len(target.calls) == 2
+    proxy.cut()
+
+
+@pytest.mark.usefixtures("early_probes")
+def test_quiet_model_keeps_its_connection(
+    http: httpx2.Client, target: Target, proxy: Proxy, gate: threading.Event, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("aquifer._watchdog._GRACE", 2 * PATIENCE)  # a false alarm would end the probes
+    target.replies.append(Reply([b"a", gate, b"b"]))
+    proxy.on_request = lambda: gate.set() if proxy.sent.count(b"/response") > 1 else None
+    assert http.post(CALL).text == "ab"
+    assert gate.is_set()

@@ -4,6 +4,7 @@ import type { HeaderChanges, Job, JobEvent, JobFilter, Outcome, Receipt, Submiss
 import { persist, resumable } from "./resume.js";
 import { parseEvents } from "./sse.js";
 import { chunks, endsWithin, onAbort } from "./stream.js";
+import { Watchdog } from "./watchdog.js";
 
 // How long to wait for the node to end a stream after its final event.
 const LINGER_MS = 1000;
@@ -176,11 +177,12 @@ export class Client {
   async response(id: string, { signal, headers }: CallOptions = {}): Promise<Response> {
     const path = `${jobPath(id)}/response`;
     const { reconnectTimeoutMs } = this.#options;
-    const connections = new AbortController();
+    const connections = new Watchdog();
     const backoff = new Backoff(reconnectTimeoutMs, signal);
-    const reopen = (query: string) => this.#send("GET", path + query, { headers, signal: connections.signal });
+    const reopen = (query: string, signal: AbortSignal) => this.#send("GET", path + query, { headers, signal });
     const unlisten = onAbort(signal, () => connections.abort(signal?.reason));
-    const first = await persist(() => reopen(""), backoff).finally(unlisten);
+    const open = () => connections.send((signal) => reopen("", signal));
+    const first = await persist(open, backoff).finally(unlisten);
     const status = Number(first.headers.get("X-Aqueduct-Upstream-Status"));
     return resumable({ first, connections, reopen, signal, reconnectTimeoutMs }, status);
   }

@@ -29,6 +29,11 @@ export class SkippedNodesError extends Error {
   }
 }
 
+// A gateway that cannot reach the node sends no body of the node's. A node that cannot reach its peer sends Retry-After.
+export function isTransient({ status, body, retryAfterSeconds }: AquiferError): boolean {
+  return [429, 503, 504].includes(status) || (status >= 500 && (!body || retryAfterSeconds !== undefined));
+}
+
 function isErrorBody(body: unknown): body is { error: string } {
   return typeof body === "object" && body !== null && "error" in body && typeof body.error === "string";
 }

@@ -1,6 +1,7 @@
 import { Backoff } from "./backoff.js";
-import { AquiferError } from "./error.js";
+import { AquiferError, isTransient } from "./error.js";
 import { chunks, endsWithin, onAbort } from "./stream.js";
+import type { Watchdog } from "./watchdog.js";
 
 // SDKs close a stream right after its last event. A body that ends this soon afterwards is not abandoned.
 const GRACE_MS = 250;
@@ -10,9 +11,9 @@ export interface Source {
   /** The first connection's response. */
   first: Response;
   /** Aborts the first connection and the later ones. */
-  connections: AbortController;
+  connections: Watchdog;
   /** Requests /jobs/{id}/response with a query. It throws an AquiferError for an error status. */
-  reopen(query: string): Promise<Response>;
+  reopen(query: string, signal: AbortSignal): Promise<Response>;
   /** The caller's signal. */
   signal: AbortSignal | null | undefined;
   reconnectTimeoutMs: number | undefined;
@@ -30,11 +31,6 @@ export async function persist(send: () => Promise<Response>, backoff: Backoff): 
       await backoff.wait(error);
     }
   }
-}
-
-// A gateway that cannot reach the node sends no body of the node's. A node that cannot reach its peer sends Retry-After.
-function isTransient({ status, body, retryAfterSeconds }: AquiferError): boolean {
-  return [429, 503, 504].includes(status) || (status >= 500 && (!body || retryAfterSeconds !== undefined));
 }
 
 /** Returns a response with the first connection's headers, whose decoded body continues over new connections. */
@@ -88,14 +84,16 @@ function readable(source: Source): ReadableStream<Uint8Array> {
 
 /** Yields the body. The offset counts only what was read, so chunks that a failed connection dropped are requested again. */
 async function* follow(source: Source): AsyncGenerator<Uint8Array, void> {
-  const backoff = new Backoff(source.reconnectTimeoutMs, source.connections.signal);
+  const { connections } = source;
+  const backoff = new Backoff(source.reconnectTimeoutMs, connections.signal);
   const attempt = source.first.headers.get("X-Aqueduct-Attempt");
   let offset = 0;
+  const rest = (signal: AbortSignal) => source.reopen(`?offset=${offset}&attempt=${attempt}`, signal);
   for (let response = source.first; ; ) {
     const start = offset;
     let ended = false;
     try {
-      for await (const chunk of chunks(response)) {
+      for await (const chunk of chunks(response, (read) => connections.watch(read, rest))) {
         offset += chunk.byteLength;
         backoff.reset();
         yield chunk;
@@ -106,7 +104,7 @@ async function* follow(source: Source): AsyncGenerator<Uint8Array, void> {
       await backoff.wait(error).catch((cause: unknown) => Promise.reject(readError(offset, cause)));
     }
     try {
-      response = await persist(() => source.reopen(`?offset=${offset}&attempt=${attempt}`), backoff);
+      response = await persist(() => connections.send(rest), backoff);
     } catch (error) {
       // An apparent end stands unless the node contradicts it.
       if (ended && !(error instanceof AquiferError && error.body && [409, 502].includes(error.status))) return;

@@ -2,7 +2,10 @@ import { Backoff } from "./backoff.js";
 import { checkStatus } from "./error.js";
 import { persist, resumable } from "./resume.js";
 import { onAbort } from "./stream.js";
+import { Watchdog } from "./watchdog.js";
 
+// Marks a call that may have arrived before. The node rejects it, with the same header, if it could run twice.
+const RESENT = "X-Aqueduct-Resent";
 const CANCEL_TIMEOUT_MS = 5000;
 const MAX_UNFINISHED = 1024;
 // An SDK may wait for a draining node's Retry-After, up to 60 s.
@@ -25,7 +28,8 @@ export interface ResumingFetchOptions {
 
 /**
  * Returns a `fetch` whose calls through a node's routes survive a lost connection, without a second call to the target.
- * Requests whose path lacks `/via/` pass through unchanged.
+ * Requests whose path lacks `/via/` pass through unchanged. A web request, as on a route with `api: http`, is not
+ * resumed, and reaches its backend again only if its method is safe.
  *
  * @example new OpenAI({ baseURL: "http://localhost:8080/via/openai/v1", fetch: resumingFetch() })
  */
@@ -47,14 +51,18 @@ export function resumingFetch(options: ResumingFetchOptions = {}): typeof fetch 
     const ownKey = headers.has("Idempotency-Key") ? undefined : await unfinished.keyFor(request, body);
     if (ownKey) headers.set("Idempotency-Key", ownKey);
 
-    const connections = new AbortController();
+    const connections = new Watchdog();
     const { method, redirect, credentials } = request;
-    const shared = { ...init, redirect, credentials, signal: connections.signal };
+    const shared = { ...init, redirect, credentials };
+    const followUp = { ...shared, method: "GET", headers: followUpHeaders(headers), body: null };
+    const call = (signal: AbortSignal) => send(request.url, { ...shared, method, headers, body, signal });
+    const result = (signal: AbortSignal) =>
+      send(`${base}/results/call`, { ...followUp, headers: lookupHeaders(headers), signal }).then(checkStatus);
     const unlisten = onAbort(signal, () => connections.abort(signal?.reason));
     let first: Response;
     try {
       const backoff = new Backoff(reconnectTimeoutMs, connections.signal);
-      first = await persist(() => send(request.url, { ...shared, method, headers, body }), backoff);
+      first = await sendCall(() => connections.send(call, result), headers, backoff);
     } catch (error) {
       if (ownKey) await unfinished.add(request, body, ownKey);
       throw error;
@@ -72,8 +80,8 @@ export function resumingFetch(options: ResumingFetchOptions = {}): typeof fetch 
       return first;
     }
     const job = `${base}/jobs/${encodeURIComponent(id)}`;
-    const followUp = { ...shared, method: "GET", headers: followUpHeaders(headers), body: null };
-    const reopen = async (query: string) => checkStatus(await send(`${job}/response${query}`, followUp));
+    const reopen = (query: string, signal: AbortSignal) =>
+      send(`${job}/response${query}`, { ...followUp, signal }).then(checkStatus);
     const cancel = () =>
       send(`${job}/cancel`, { ...followUp, method: "POST", signal: AbortSignal.timeout(CANCEL_TIMEOUT_MS) })
         .then((response) => response.arrayBuffer())
@@ -81,6 +89,20 @@ export function resumingFetch(options: ResumingFetchOptions = {}): typeof fetch 
     const onAbandon = ownKey ? cancel : undefined;
     return resumable({ first, connections, reopen, signal, reconnectTimeoutMs, onAbandon }, first.status);
   };
+}
+
+/** Sends a call until its response begins, and marks the repeats in `headers`. */
+async function sendCall(send: () => Promise<Response>, headers: Headers, backoff: Backoff): Promise<Response> {
+  let lost: unknown;
+  const mark = (error: unknown) => {
+    lost ??= error;
+    headers.set(RESENT, "true");
+    throw error;
+  };
+  const response = await persist(() => send().catch(mark), backoff);
+  if (!lost || !response.headers.has(RESENT)) return response;
+  await response.body?.cancel();
+  throw lost;
 }
 
 /** Returns what precedes /via/ in a URL's path, or undefined if the URL is not a route's. */
@@ -96,6 +118,13 @@ function followUpHeaders(call: Headers): Headers {
   call.forEach((value, name) => {
     if (!/^(content-|if-|accept|range$|idempotency-key$)/.test(name)) headers.set(name, value);
   });
+  return headers;
+}
+
+/** Returns the headers by which the node finds a call's result. */
+function lookupHeaders(call: Headers): Headers {
+  const headers = followUpHeaders(call);
+  headers.set("Idempotency-Key", call.get("Idempotency-Key") ?? "");
   return headers;
 }
 

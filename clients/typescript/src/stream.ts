@@ -1,9 +1,12 @@
 /** Yields the chunks of a response's body. Not every browser can iterate over a ReadableStream. */
-export async function* chunks(response: Response): AsyncGenerator<Uint8Array, void> {
+export async function* chunks(
+  response: Response,
+  watch = <T>(read: Promise<T>) => read,
+): AsyncGenerator<Uint8Array, void> {
   const reader = response.body?.getReader();
   if (!reader) return;
   try {
-    for (let next = await reader.read(); !next.done; next = await reader.read()) yield next.value;
+    for (let next = await watch(reader.read()); !next.done; next = await watch(reader.read())) yield next.value;
   } finally {
     reader.cancel().catch(() => {}); // rejects if the body has failed
   }

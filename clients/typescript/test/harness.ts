@@ -111,7 +111,7 @@ export class Endpoint {
   }
 }
 
-/** Starts a target, and a node that requires TOKEN and has the route "mock" to that target. */
+/** Starts a target, and a node that requires TOKEN and has the routes "mock" and "web" to that target. */
 export async function start(env: Record<string, string> = {}): Promise<{ node: string; endpoint(): Endpoint }> {
   const endpoints: Endpoint[] = [];
   const server = http.createServer(async (request, response) => {
@@ -126,7 +126,7 @@ export async function start(env: Record<string, string> = {}): Promise<{ node: s
   const node = await aquifer(
     ["--config", "aquifer.yaml"],
     { AQUIFER_LISTEN: "127.0.0.1:0", AQUIFER_API_TOKENS: TOKEN, AQUIFER_WEBHOOK_SECRET: SECRET, ...env },
-    `defaults: ${limits}\nwebhooks: ${limits}\nroutes: {mock: {url: "${target}"}}\n`,
+    `defaults: ${limits}\nwebhooks: ${limits}\nroutes: {mock: {url: "${target}"}, web: {url: "${target}", api: http}}\n`,
   );
   const endpoint = () => {
     const created = new Endpoint(target);

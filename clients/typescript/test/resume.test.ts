@@ -318,3 +318,57 @@ test("a response needs stream_response, or the API key of the route's call", asy
   await assert.rejects(client.response(id), { status: 403 });
   assert.equal(await (await client.response(id, { headers: credentials })).text(), "one");
 });
+
+test("a web request that is cut before its response fails, and runs once", async (t) => {
+  const { target, link } = await setUp(t);
+  const pending = resumingFetch()(`${link.url}/via/web${target.path}`, { method: "POST", headers: credentials });
+  const { response } = await target.next();
+  link.cut();
+  response.end();
+  void target.next().then((repeat) => repeat.response.end());
+  await assert.rejects(pending, TypeError);
+  assert.equal(target.count, 1);
+});
+
+const jobHeaders = { "X-Aqueduct-Job-Id": "7", "X-Aqueduct-Attempt": "1" };
+type Reply = (signal: AbortSignal) => Response | Promise<Response>;
+const noResponse = (signal: AbortSignal) =>
+  new Promise<never>((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+const noBytes: Reply = (signal) =>
+  new Response(new ReadableStream({ pull: () => noResponse(signal) }), { headers: jobHeaders });
+const whole: Reply = () => new Response("whole", { headers: jobHeaders });
+const result: Reply = () => Response.json({}, { headers: { "X-Aqueduct-Lookup": "call" } });
+
+const silences: [name: string, replies: Reply[], outcome: string][] = [
+  ["is replaced if the call has a result", [noResponse, result, whole], "whole"],
+  ["is replaced if the node has more bytes", [noBytes, noResponse, whole], "whole"],
+  ["is replaced while it resumes", [noBytes, whole, noResponse, whole], "whole"],
+  ["is kept while the model is quiet", [noBytes], "open"],
+  [
+    "is kept if the node does not keep the body",
+    [noBytes, () => Response.json({ error: "gone" }, { status: 410 })],
+    "open",
+  ],
+  ["is kept if a site responds to the probe", [noResponse, () => new Response("<html>")], "open"],
+];
+for (const [name, replies, expected] of silences) {
+  test(`a silent connection ${name}`, async (t) => {
+    t.mock.timers.enable({ apis: ["setTimeout"] });
+    const signals: AbortSignal[] = [];
+    const inner: typeof fetch = async (_, init) => {
+      const [reply, signal] = [replies[signals.length] ?? replies.at(-1), init?.signal];
+      assert.ok(reply && signal);
+      signals.push(signal);
+      return reply(signal);
+    };
+    let outcome = "open";
+    void resumingFetch({ fetch: inner })("http://node/via/a").then(async (response) => {
+      outcome = await response.text();
+    });
+    for (let second = 0; second < 300; second++) {
+      await new Promise(setImmediate);
+      t.mock.timers.tick(1000);
+    }
+    assert.deepEqual([outcome, signals[0]?.aborted, signals.length > 1], [expected, expected !== "open", true]);
+  });
+}

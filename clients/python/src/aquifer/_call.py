@@ -15,6 +15,8 @@ from ._response import ATTEMPT, BodySource, is_unavailable
 from ._retry import Backoff
 
 _KEY = "Idempotency-Key"
+# Marks a call that may have arrived before. The node rejects it, with the same header, if it could run twice.
+_RESENT = "X-Aqueduct-Resent"
 # These headers decide whose call it is.
 _IDENTITY = ("Authorization", "X-Api-Key", "Api-Key", "X-Goog-Api-Key", "X-Aqueduct-User-ID", "X-Aquifer-User-ID")
 # Headers with these prefixes describe the call itself. The others may be credentials for the node or a gateway.
@@ -78,7 +80,8 @@ class Call:
         self._job_id = ""
         self._owns_key = not request.headers.get(_KEY)
         self._cancellable = self._owns_key
-        self.backoff = Backoff(patience)
+        self._backoff = Backoff(patience)
+        self._lost: Exception | None = None  # of the first connection that may have delivered the call
         # A copy, because a redirect or a second send of the caller's request must not inherit the key.
         self.request = httpx2.Request(
             request.method, request.url, headers=request.headers, stream=request.stream, extensions=request.extensions
@@ -86,6 +89,23 @@ class Call:
         self._original = request
         if self._owns_key:
             self.request.headers[_KEY] = unfinished.take(request) or str(uuid.uuid4())
+
+    def resend_delay(self, error: Exception) -> float:
+        """Return the seconds until the request is sent again, or raise error if the time is up."""
+        if not (self._lost or isinstance(error, (httpx2.ConnectError, httpx2.ConnectTimeout))):
+            self._lost = error
+            self.request.headers[_RESENT] = "true"
+        return self._backoff.delay(error)
+
+    def rejection(self, response: httpx2.Response) -> Exception | None:
+        """Return the error of the lost connection if the node has rejected the repeat."""
+        return self._lost if _RESENT in response.headers else None
+
+    def probe(self) -> httpx2.Request:
+        """Return the request for the call's result."""
+        request = self._node_request("GET", "results/call")
+        request.headers[_KEY] = self.request.headers[_KEY]
+        return request
 
     def fail(self, error: Exception) -> NoReturn:
         """Record that the call ended without a complete response, and raise the error for the SDK."""
@@ -128,9 +148,12 @@ class Call:
         return request
 
     def _job_request(self, method: str, action: str) -> httpx2.Request:
+        return self._node_request(method, f"jobs/{quote(self._job_id, safe='')}/{action}")
+
+    def _node_request(self, method: str, path: str) -> httpx2.Request:
         return httpx2.Request(
             method,
-            self._node.join(f"jobs/{quote(self._job_id, safe='')}/{action}"),
+            self._node.join(path),
             headers=[h for h in self.request.headers.raw if not h[0].decode().lower().startswith(_CALL_ONLY)],
             extensions=self.request.extensions,
         )

@@ -40,6 +40,9 @@ class EventSource:
             self._request.headers["Last-Event-ID"] = self._last_id
         return self._request
 
+    def probe(self) -> None:
+        """The node sends heartbeats, so the read timeout detects a dead connection."""
+
     def opened(self, response: httpx2.Response) -> list[Event]:
         self._done = response.status_code == 204  # the caller already has the final event
         if not self._done and not response.headers.get("Content-Type", "").startswith("text/event-stream"):

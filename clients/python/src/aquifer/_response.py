@@ -36,8 +36,14 @@ class BodySource:
 
     def request(self) -> httpx2.Request:
         params = {"offset": self._offset} | ({} if self.attempt is None else {"attempt": self.attempt})
-        self._request.url = self._request.url.copy_merge_params(params)
-        return self._request
+        url = self._request.url.copy_merge_params(params)
+        return httpx2.Request("GET", url, headers=self._request.headers, extensions=self._request.extensions)
+
+    def probe(self) -> httpx2.Request | None:
+        return self.request() if self._resumable() else None
+
+    def _resumable(self) -> bool:
+        return self._stop_at == math.inf and (self.attempt is not None or not self.status)
 
     def opened(self, response: httpx2.Response) -> list[bytes]:
         status, attempt = (response.headers.get(name, "") for name in (_UPSTREAM_STATUS, ATTEMPT))
@@ -60,8 +66,7 @@ class BodySource:
         if error is None:
             self.complete = True
             return None
-        resumable = self._stop_at == math.inf and (self.attempt is not None or not self.status)
-        if not (resumable and (isinstance(error, CONNECTION_ERRORS) or is_unavailable(error))):
+        if not (self._resumable() and (isinstance(error, CONNECTION_ERRORS) or is_unavailable(error))):
             raise error
         return self._backoff.delay(error)
 

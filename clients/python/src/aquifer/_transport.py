@@ -4,7 +4,7 @@ import sys
 import threading
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 
 import anyio
 import anyio.lowlevel
@@ -15,6 +15,7 @@ from ._errors import APIError
 from ._follow import afollow, follow
 from ._response import BodySource
 from ._retry import CONNECTION_ERRORS, DEFAULT_PATIENCE
+from ._watchdog import AsyncWatchdog, Watchdog
 
 # The limits of the OpenAI and Anthropic SDKs.
 _LIMITS = httpx2.Limits(max_connections=1000, max_keepalive_connections=100)
@@ -42,6 +43,9 @@ class ResumingTransport(httpx2.BaseTransport):
         call = Call(request, node, self._unfinished, self._patience)
         try:
             response = self._send(call)
+            if lost := call.rejection(response):
+                response.close()
+                raise lost
         except httpx2.TransportError as error:
             call.fail(error)
         headers, source = call.opened(response, self._http.headers.get("Accept-Encoding", ""))
@@ -49,11 +53,12 @@ class ResumingTransport(httpx2.BaseTransport):
         return httpx2.Response(response.status_code, headers=headers, stream=body, extensions=response.extensions)
 
     def _send(self, call: Call) -> httpx2.Response:
-        while True:
-            try:
-                return self._http.send(call.request, stream=True, follow_redirects=False)
-            except CONNECTION_ERRORS as error:
-                time.sleep(call.backoff.delay(error))
+        with closing(Watchdog(self._http, call.probe)) as watchdog:
+            while True:
+                try:
+                    return watchdog.send(call.request)
+                except CONNECTION_ERRORS as error:
+                    time.sleep(call.resend_delay(error))
 
     def close(self) -> None:
         self._http.close()
@@ -110,6 +115,9 @@ class AsyncResumingTransport(httpx2.AsyncBaseTransport):
         call = Call(request, node, self._unfinished, self._patience)
         try:
             response = await self._send(call)
+            if lost := call.rejection(response):
+                await response.aclose()
+                raise lost
         except httpx2.TransportError as error:
             call.fail(error)
         headers, source = call.opened(response, self._http.headers.get("Accept-Encoding", ""))
@@ -117,11 +125,12 @@ class AsyncResumingTransport(httpx2.AsyncBaseTransport):
         return httpx2.Response(response.status_code, headers=headers, stream=body, extensions=response.extensions)
 
     async def _send(self, call: Call) -> httpx2.Response:
-        while True:
-            try:
-                return await self._http.send(call.request, stream=True, follow_redirects=False)
-            except CONNECTION_ERRORS as error:
-                await anyio.sleep(call.backoff.delay(error))
+        with closing(AsyncWatchdog(self._http, call.probe)) as watchdog:
+            while True:
+                try:
+                    return await watchdog.send(call.request)
+                except CONNECTION_ERRORS as error:
+                    await anyio.sleep(call.resend_delay(error))
 
     async def aclose(self) -> None:
         await self._http.aclose()

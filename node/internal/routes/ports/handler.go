@@ -112,7 +112,7 @@ func clientMaySend(route *routing.Route, name string) bool {
 		return false
 	}
 	if route.Anonymous {
-		return !routing.IsNodeHeader(name)
+		return !routing.IsNodeHeader(name) || name == routing.ResentHeader // which only restricts its own request
 	}
 	return !isPeerHeader(name) && name != answers.IDHeader
 }

@@ -53,7 +53,7 @@ type ClientKeys struct {
 // KeyPlacesHeader. isToken recognizes the node's tokens.
 func (route *Route) TakeClientKeys(r *http.Request, isToken func(string) bool) (*http.Request, ClientKeys) {
 	r = r.Clone(r.Context())
-	taken := ClientKeys{User: userOf(r.Header)}
+	taken := ClientKeys{User: UserOf(r.Header)}
 	for _, name := range route.keyHeaders {
 		taken.fromHeader(r.Header, name)
 	}
@@ -63,7 +63,7 @@ func (route *Route) TakeClientKeys(r *http.Request, isToken func(string) bool) (
 		delete(r.Header, name)
 	}
 	if taken.User == anonymous && len(taken.Keys) > 0 {
-		taken.User = userOf(http.Header{authorization: taken.Keys}) // the API key was in another place
+		taken.User = UserOf(http.Header{authorization: taken.Keys}) // the API key was in another place
 	}
 	r.Header[KeyPlacesHeader] = []string{cmp.Or(strings.Join(taken.places, ","), noPlace)}
 	return r, taken

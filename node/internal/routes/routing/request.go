@@ -22,10 +22,13 @@ import (
 // anonymous is the user of a request that has neither a user ID nor an API key.
 const anonymous = "anonymous"
 
+// ResentHeader marks a request that a client's transport sends again after a lost connection, to join the job of the first.
+const ResentHeader = "X-Aqueduct-Resent"
+
 // NewRequest returns the job for a client's request to a route. The caller sets the body. The error is a fault.
 func NewRequest(r *http.Request, route *Route, url string) (*job.Request, error) {
 	q := &job.Request{
-		Route: route.Name, Method: r.Method, URL: url, PoolID: route.Pool, UserID: userOf(r.Header), KeyName: r.Header.Get("Idempotency-Key"),
+		Route: route.Name, Method: r.Method, URL: url, PoolID: route.Pool, UserID: UserOf(r.Header), KeyName: r.Header.Get("Idempotency-Key"),
 		MaxRetries: job.DefaultMaxRetries, DefaultRetries: true, TimeoutMS: job.UnsetTimeout,
 	}
 	if q.UserID == anonymous && forwarded.In(r.Header) {
@@ -117,8 +120,8 @@ func APIKey(h http.Header) (key string) {
 	return key
 }
 
-// userOf returns the user that a request names. Without one, the user is a hash of the API key, so that the key is never shown.
-func userOf(h http.Header) string {
+// UserOf returns the user that a request names. Without one, the user is a hash of the API key, so that the key is never shown.
+func UserOf(h http.Header) string {
 	if user := cmp.Or(h.Get("X-Aqueduct-User-Id"), h.Get("X-Aquifer-User-Id")); user != "" {
 		return user
 	}

@@ -10,9 +10,11 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
@@ -109,4 +111,100 @@ func TestClientReadsAJobsResponseOverManyConnections(t *testing.T) {
 			t.Errorf("got %d %q with %d bytes, error %v", resp.Status, resp.ContentType, len(body), err)
 		}
 	})
+}
+
+// doomedConn loses what arrives after a time, with an error or silently.
+type doomedConn struct {
+	net.Conn
+	cutAt  time.Time
+	silent bool
+}
+
+func (c doomedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if time.Now().Before(c.cutAt) {
+		return n, err
+	}
+	if c.silent {
+		io.Copy(io.Discard, c.Conn)
+	}
+	return 0, errors.New("connection cut")
+}
+
+// doomedClient returns a resuming client whose first connection is cut after a delay.
+func doomedClient(t *testing.T, s *fixture.Stage, after time.Duration, silent bool) *http.Client {
+	process := s.Net.Machine("caller.test").Process()
+	var dialed atomic.Bool
+	base := &http.Transport{DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := process.Dial(ctx, network, address)
+		if err != nil || dialed.Swap(true) {
+			return conn, err
+		}
+		return doomedConn{conn, time.Now().Add(after), silent}, nil
+	}}
+	t.Cleanup(base.CloseIdleConnections)
+	return &http.Client{Transport: &client.ResumingTransport{Base: base}, Timeout: time.Minute}
+}
+
+func fetchText(c *http.Client, method, url, body string) (string, error) {
+	req, _ := http.NewRequest(method, url, strings.NewReader(body))
+	req.Header.Set("Authorization", "Bearer sk-ada")
+	resp, err := c.Do(req)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	return string(text), err
+}
+
+func TestResumingTransportRepeatsOnlySafeWebRequests(t *testing.T) {
+	for name, c := range map[string]struct {
+		method, body string
+		atPort       bool
+		sends        int
+	}{
+		"POST":       {"POST", "order", false, 1},
+		"empty POST": {"POST", "", false, 1},
+		"DELETE":     {"DELETE", "", false, 1},
+		"own port":   {"POST", "order", true, 1},
+		"GET":        {"GET", "", false, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+				s.Target.Reply(nodetest.Text("done").Late(2 * time.Second))
+				url := s.Node.URL() + "/via/api/orders"
+				if c.atPort {
+					url = "http://" + s.RoutePort() + "/trips/via/rome"
+				}
+				caller := doomedClient(t, s, 3*time.Second, false)
+				if text, err := fetchText(caller, c.method, url, c.body); text != "done" { // net/http repeats only on a reused connection
+					t.Fatalf("got %q, %v", text, err)
+				}
+				if text, err := fetchText(caller, c.method, url, c.body); (err == nil) != (c.sends == 2) {
+					t.Errorf("after the cut: got %q, %v", text, err)
+				}
+				s.WantTargetRequests(1 + c.sends)
+			}, fixture.OwnPort(node.Route{URL: "http://target.test/", PlainHTTP: true, Anonymous: true}))
+		})
+	}
+}
+
+func TestResumingTransportSurvivesASilentCut(t *testing.T) {
+	text := strings.Repeat("word ", 200)
+	for name, reply := range map[string]nodetest.Reply{
+		"before the headers": nodetest.Text(text).Late(15 * time.Second),
+		"in the body":        nodetest.Raw(streamHead + "3e8\r\n" + text + "\r\n0\r\n\r\n").Trickle(10 * time.Millisecond),
+	} {
+		t.Run(name, func(t *testing.T) {
+			fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+				s.Target.Reply(reply)
+				got, err := fetchText(doomedClient(t, s, 8*time.Second, true), "POST", s.Node.URL()+"/via/api/chat", "question")
+				if !strings.HasSuffix(got, text) || strings.Count(got, "word") != 200 || err != nil {
+					t.Errorf("got %q, %v", got, err)
+				}
+				s.WantTargetRequests(1)
+			}, fixture.Route(0))
+		})
+	}
 }

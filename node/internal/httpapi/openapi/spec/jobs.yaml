@@ -142,6 +142,24 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "503": {$ref: "#/components/responses/Unavailable"}
         default: {$ref: "#/components/responses/Error"}
+  /results/call:
+    get:
+      operationId: getCallResult
+      tags: [jobs]
+      summary: Get the result of a route's call by its headers
+      description: The API key or `X-Aqueduct-User-ID` names the user, as it did in the call.
+      parameters:
+        - {name: Idempotency-Key, in: header, required: true, schema: {type: string, minLength: 1}}
+      responses:
+        "200":
+          description: The result of the finished call.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/KeyResult"}
+        "400": {$ref: "#/components/responses/Invalid"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        default: {$ref: "#/components/responses/Error"}
 components:
   parameters:
     JobID: {name: id, in: path, required: true, schema: {$ref: "#/components/schemas/JobID"}}
