@@ -11,7 +11,7 @@ import (
 type demoCommand struct {
 	Console bool `xor:"demo" help:"Keep a node busy with model calls and jobs, and print the address of its web console."`
 	Fleet   bool `xor:"demo" help:"Run three regions of two nodes, and fail backends, nodes and regions with key presses."`
-	Replay  bool `xor:"demo" help:"Serve a page that streams an answer through a plain and a resuming WebSocket, and can cut the network."`
+	Replay  bool `xor:"demo" help:"Serve a page that streams an answer through fetch and a WebSocket, with and without replay, and can cut the network."`
 }
 
 func (c demoCommand) Run(p *process) error {
@@ -44,7 +44,7 @@ With --fleet, each of the six nodes is a process. The distances, backends and cl
 Without a terminal, the demo fails a backend, a node and a region by itself. It ends with a report.
 It has no Valkey, so the jobs of a lost region wait until that region returns.
 
-With --replay, both sockets reach the same plain WebSocket backend through a route with replay.
+With --replay, all four answers come from the same plain backend through a route with replay.
 
 Try next: aquifer proxy --help
 `

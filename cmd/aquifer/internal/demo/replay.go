@@ -15,7 +15,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node"
-	"github.com/aquifer-fleet/aquifer/websocket/js"
 )
 
 const (
@@ -24,7 +23,7 @@ const (
 )
 
 const replayIntro = `Open http://%s/
-The page streams one answer through a plain WebSocket and through a ResumingWebSocket.
+The page streams one answer through fetch and through a WebSocket, each with and without Aquifer's script.
 Cut the network while they stream. Press Ctrl-C to stop.
 `
 
@@ -36,9 +35,12 @@ within days and gives the water back over months, so springs and rivers keep flo
 //go:embed replay.html
 var replayPage string
 
-// Replay serves a page that compares a plain WebSocket with a resuming one, until ctx ends. It keeps its files in dir.
+// Replay serves a page that streams an answer with and without the replay script, until ctx ends. It keeps its files in dir.
 func Replay(ctx context.Context, dir string, stdout io.Writer) (err error) {
-	backend, err := loopback.Serve(ctx, node.Deps{}, http.HandlerFunc(streamAnswer))
+	site := http.NewServeMux()
+	site.HandleFunc("GET /chat", answerSocket)
+	site.HandleFunc("POST /chat", answerFetch)
+	backend, err := loopback.Serve(ctx, node.Deps{}, site)
 	if err != nil {
 		return err
 	}
@@ -54,35 +56,42 @@ func Replay(ctx context.Context, dir string, stdout io.Writer) (err error) {
 	}
 	defer network.close()
 
-	// The page does not pass the relay, so its button works during a cut.
+	// The button does not pass the relay, so its request survives the cut. The page does, because the script resumes only its origin.
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", serveText("text/html", strings.Replace(replayPage, "RELAY_ADDRESS", network.listener.Addr().String(), 1)))
-	mux.HandleFunc("GET /aquifer.mjs", serveText("text/javascript", js.Source()))
 	mux.HandleFunc("POST /cut", func(_ http.ResponseWriter, r *http.Request) {
 		restore := network.cut()
 		defer restore()
 		ctxtime.Sleep(r.Context(), cutDuration)
 	})
-	page, err := loopback.Serve(ctx, node.Deps{}, mux)
+	control, err := loopback.Serve(ctx, node.Deps{}, mux)
 	if err != nil {
 		return err
 	}
-	defer page.Close()
-	fmt.Fprintf(stdout, replayIntro, page.Addr)
+	defer control.Close()
+	site.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/html; charset=utf-8")
+		fmt.Fprint(w, strings.Replace(replayPage, "CONTROL_ADDRESS", control.Addr, 1))
+	})
+	fmt.Fprintf(stdout, replayIntro, network.listener.Addr())
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-func serveText(mediaType, text string) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", mediaType+"; charset=utf-8")
-		fmt.Fprint(w, text)
+// answerFetch is a plain HTTP backend that responds word by word.
+func answerFetch(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("X-Content-Type-Options", "nosniff") // a browser would otherwise hold back the first words
+	for word := range strings.FieldsSeq(replayAnswer) {
+		fmt.Fprint(w, word, " ")
+		if http.NewResponseController(w).Flush() != nil || !ctxtime.Sleep(r.Context(), wordInterval) {
+			return
+		}
 	}
 }
 
-// streamAnswer is a plain WebSocket backend. It responds to the first message word by word, and then closes.
-func streamAnswer(w http.ResponseWriter, r *http.Request) {
-	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true}) // the page has another port
+// answerSocket is a plain WebSocket backend. It responds to the first message word by word, and then closes.
+func answerSocket(w http.ResponseWriter, r *http.Request) {
+	conn, err := websocket.Accept(w, r, nil)
 	if err != nil {
 		return // Accept has sent the error
 	}
