@@ -208,3 +208,22 @@ func TestResumingTransportSurvivesASilentCut(t *testing.T) {
 		})
 	}
 }
+
+func TestEveryNodeFindsACallsResultByItsHeaders(t *testing.T) {
+	fixture.RunCluster(t, "static", 5, func(t *testing.T, c *fixture.Cluster) {
+		<-time.After(3 * time.Second) // the nodes exchange their summaries
+		for _, apiKey := range []string{"sk-ada", "sk-bob", "sk-eve"} {
+			headers := map[string]string{"Authorization": "Bearer " + apiKey, "Idempotency-Key": "k"}
+			if status, _, body := c.Send(http.MethodGet, "/results/call", nil, headers); status != http.StatusNotFound {
+				t.Errorf("%s before its call: got %d %s", apiKey, status, body)
+			}
+			c.Send(http.MethodPost, "/via/api/chat", nil, headers)
+			for _, c.Node = range c.Nodes {
+				status, h, body := c.Send(http.MethodGet, "/results/call", nil, headers)
+				if status != http.StatusOK || h.Get("X-Aqueduct-Lookup") == "" {
+					t.Errorf("%s at %s: got %d %v %s", apiKey, c.Node.Name, status, h, body)
+				}
+			}
+		}
+	}, fixture.Route(0))
+}
