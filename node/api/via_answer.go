@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -26,7 +27,7 @@ func (h *handler) beginAnswer(r *http.Request, q *job.Request, isUpload bool) (_
 	if _, rewritten := modelapi.LinksOf(r); rewritten { // the client's offsets would not be those of the backend's bytes
 		return nil, false
 	}
-	request := answers.Request{ID: id, Route: q.Route, Visitor: visitor}
+	request := answers.Request{ID: id, Route: q.Route, Visitor: visitor, Path: strings.TrimPrefix(r.URL.EscapedPath(), routing.Prefix+q.Route)}
 	if !isUpload {
 		request.Fingerprint = routing.FingerprintOf(q)
 	}

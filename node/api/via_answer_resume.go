@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
@@ -104,6 +105,10 @@ func (h *handler) sendAnswer(w http.ResponseWriter, r *http.Request, a *answers.
 	if r.URL.Query().Has("offset") { // the browser has applied them, and perhaps newer ones
 		header.Del("Set-Cookie")
 		header.Del("Clear-Site-Data")
+	}
+	if r.URL.Query().Has("pad") {
+		header.Set(answers.PaddingHeader, "1")
+		body = io.MultiReader(strings.NewReader("\n"), body)
 	}
 	header.Set(answers.NodeHeader, h.Via.Answers().Node())
 	if _, fromNode := cluster.HopOf(r); fromNode && h.Regions != nil {

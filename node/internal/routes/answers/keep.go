@@ -4,12 +4,8 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/url"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
@@ -37,28 +33,10 @@ func (a *Answer) Keep(resp *relay.Response, forClient func(http.Header)) *relay.
 		return nil
 	}
 	a.kept, a.status, a.filling = a.table.cfg.Clients.Keep(resp), resp.Status, true
-	a.header, a.encoded = resumedHeader(resp), contentcoding.Of(resp.Header) != nil
+	a.header, a.encoded = resumedHeader(resp, a.request.Path), contentcoding.Of(resp.Header) != nil
 	forClient(a.header)
 	close(a.decided)
 	return a.kept.Open(0)
-}
-
-// resumedHeader returns the headers with which a response is resumed.
-func resumedHeader(resp *relay.Response) http.Header {
-	h := http.Header{}
-	httpcopy.Header(h, resp.Header, func(name string) bool { return relay.IsNodeState(name) || name == httpcopy.SpellingHeader })
-	original := url.Values{"status": {strconv.Itoa(resp.Status)}}
-	for _, name := range []string{"cache-control", "content-length", "content-encoding"} {
-		original.Set(name, strings.Join(resp.Header.Values(name), ", "))
-		h.Del(name)
-	}
-	h.Set(originalHeader, original.Encode())
-	h.Set("Cache-Control", "no-store, no-transform")
-	h.Set("X-Accel-Buffering", "no")
-	if resp.Standing == nil {
-		h.Set(FiniteHeader, "true")
-	}
-	return h
 }
 
 // Fill copies the body of the response that Keep has accepted, and reports whether it has got all of it.

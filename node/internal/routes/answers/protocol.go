@@ -32,6 +32,8 @@ const (
 	RepeatHeader = IDHeader + "-Repeat"
 	// FiniteHeader marks a resumed response that is no standing stream, so that a stopping node relays it to its end.
 	FiniteHeader = IDHeader + "-Finite"
+	// PaddingHeader has the number of bytes before a resumed body. Firefox shows no response before its first byte.
+	PaddingHeader = IDHeader + "-Padding"
 	// originalHeader has the status and the headers that a resumed response replaces.
 	originalHeader = IDHeader + "-Original"
 

@@ -72,6 +72,8 @@ func NewTable(c Config) *Table {
 // Request describes a marked request. A repeat has an equal Request.
 type Request struct {
 	ID, Route, Visitor string
+	// Path is escaped, as the client has sent it.
+	Path string
 	// Fingerprint is zero for an upload, whose body the node has not read.
 	Fingerprint routing.Fingerprint
 }

@@ -188,7 +188,7 @@ func (p *page) away(d time.Duration) *page {
 func (p *page) resume(n *nodetest.Node, want int) *page {
 	p.t.Helper()
 	next := rand.Text()
-	target := answers.PortPrefix + p.id + "?next=" + answers.Hash(next) + "&node=" + p.node
+	target := answers.PortPrefix + p.id + "?pad=1&next=" + answers.Hash(next) + "&node=" + p.node
 	if p.text != "" {
 		target += "&offset=" + strconv.Itoa(len(p.text))
 	}
@@ -196,6 +196,9 @@ func (p *page) resume(n *nodetest.Node, want int) *page {
 	if p.secret = next; p.resp.StatusCode != want {
 		body, _ := io.ReadAll(p.resp.Body)
 		p.t.Fatalf("the resume at %s got %d %.200s, want %d", n.Name, p.resp.StatusCode, body, want)
+	}
+	if want == http.StatusOK {
+		io.CopyN(io.Discard, p.expectHeader(answers.PaddingHeader, "1").resp.Body, 1)
 	}
 	return p
 }

@@ -22,7 +22,7 @@ func TestAnswerResumesAndStopsAtAnyNodeOfAnyRegion(t *testing.T) {
 		for _, first := range g.Nodes {
 			for _, second := range g.Nodes {
 				p := s.newPage("POST", "think=2&events=4").start(first).away(0).resume(second, 202).away(2 * time.Second)
-				p.resume(second, 200).expectHeader("Set-Cookie", "login=rotated").expectHeader("Content-Security-Policy", "").read(3)
+				p.resume(second, 200).expectHeader("Set-Cookie", "login=rotated; Path=/api/v1").expectHeader("Content-Security-Policy", "").read(3)
 				p.away(0).resume(second, 200).expectWhole(events(4, 0))
 				s.newPage("GET", "events=99").send(first).away(0).cancel(second, 204).resume(second, 410)
 				asked += 2

@@ -35,8 +35,8 @@ func TestCutBeforeTheHeadersLosesNoneOfThem(t *testing.T) {
 			p := s.newPage("POST", "think=10&status=201&events=2&gzip")
 			p.body = body
 			p.start(n).away(time.Second).resume(n, 202).expectHeader(answers.NodeHeader, "").away(20*time.Second).resume(n, 200)
-			p.expectHeader("Set-Cookie", "login=rotated").expectWhole(events(2, 0))
-			p.expectHeader("X-Aqueduct-Stream-Original", "cache-control=no-cache&content-encoding=gzip&content-length=&status=201")
+			p.expectHeader("Set-Cookie", "login=rotated; Path=/api/v1").expectWhole(events(2, 0))
+			p.expectHeader("X-Aqueduct-Stream-Original", "cache-control=no-cache&content-encoding=gzip&content-length=&status=201&x-accel-buffering=")
 		}
 		s.expectBackend(2, 0)
 	})
