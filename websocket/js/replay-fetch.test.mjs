@@ -163,6 +163,8 @@ for (const [name, start, respond, attempts] of [
   ["a 404", streaming, (call) => call.echo(404), 5],
   ["a backend's own page", streaming, (call) => call.respond(200).write("<html>"), 5],
   ["a 200 that is no resume", streaming, (call) => call.echo(200).write("<html>"), 5],
+  ["a node's 502", streaming, (call) => call.echo(502), 5],
+  ["a front proxy's 502", streaming, (call) => call.respond(502), 30],
   ["a network error", streaming, unreachable, 301],
 ]) {
   test(`${name} ends a failed connection with its own error`, async (t) => {
@@ -188,6 +190,31 @@ test("a check that the connection's failure interrupts may spend a secret", asyn
   f.on.resume = (call) => steps.shift()(call);
   await f.pass(10_000);
   assert.equal(f.result, "é");
+});
+
+test("a front proxy's timeout reaches the page, and cancels the request", async (t) => {
+  const f = await post(t);
+  f.first.respond(504).write("timeout").end();
+  await f.assertClean();
+  assert.deepEqual([f.result, f.cancel.length], ["timeout", 1]);
+});
+
+test("a service worker's offline response counts as a network error", async (t) => {
+  const f = await streaming(t);
+  navigator.serviceWorker = { controller: {} };
+  f.on.resume = (call) => (f.resume.length < 40 ? call.respond(503) : call.keep().end());
+  f.first.fail();
+  await f.pass(40_000);
+  assert.equal(f.result, "é");
+});
+
+test("the cancellation of a lost answer outlasts a front proxy's errors, and warns if it fails", async (t) => {
+  const f = await streaming(t);
+  const warn = t.mock.method(console, "warn", () => {});
+  f.on.resume = f.on.cancel = (call) => call.respond(502);
+  f.first.fail();
+  await f.pass(90_000);
+  assert.deepEqual([f.cancel.at(-1).at - f.cancel[0].at, warn.mock.callCount()], [51_000, 1]);
 });
 
 test("a 410 ends a silent connection", async (t) => {
@@ -261,7 +288,7 @@ test("an abort during an outage reports its reason, and cancels when the network
   assert.deepEqual([f.result, f.resume[0].init.signal.aborted], ["stop", true]);
   await f.pass(9000);
   f.on.cancel = (call) => call.echo(404);
-  await f.pass(2000);
+  await f.pass(3000);
   assert.equal(f.cancel.length, 10 + 4);
   await f.assertClean();
 });

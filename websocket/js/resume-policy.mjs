@@ -1,12 +1,13 @@
 // Decides when the client tries to resume a response, and when it gives up.
 
 import { MIN_ATTEMPTS, SLEEP_MS } from "./aquifer.mjs";
-import { HOLD_MS } from "./stream-handle.mjs";
+import { GATEWAY_ERROR, HOLD_MS } from "./stream-handle.mjs";
 
 const CHECK_MS = { first: 10_000, max: 40_000 };
 const RETRY_MS = 1000;
 const RESUME_TIMEOUT_MS = { first: 5000, step: 250, max: 10_000 };
 const MAX_MISSES = 5;
+const MAX_GATEWAY_ERRORS = 30;
 
 /** Covers one wait for the headers or for a chunk. Its methods return the delay before the next attempt, or undefined to give up. */
 export class ResumePolicy {
@@ -47,7 +48,7 @@ export class ResumePolicy {
   }
 
   /**
-   * @param {number} status 0 if no node has sent the response.
+   * @param {number} status The result of StreamHandle.statusOf.
    * @param {{ failed: boolean, nodeKnown: boolean }} connection
    */
   responded(status, { failed, nodeKnown }) {
@@ -58,12 +59,12 @@ export class ResumePolicy {
     if (status === 200) this.#resumedAt = Date.now();
     if (status === 200 || !failed) return this.nextSilence();
     if (status === 409 || status === 410 || (status === 404 && !nodeKnown)) return undefined;
-    if (status !== 202) return this.#missed();
+    if (status !== 202) return this.#missed(status === GATEWAY_ERROR && nodeKnown ? MAX_GATEWAY_ERRORS : MAX_MISSES);
     this.#misses = 0;
     return RETRY_MS;
   }
 
-  #missed() {
-    return ++this.#misses < MAX_MISSES ? RETRY_MS : undefined;
+  #missed(limit = MAX_MISSES) {
+    return ++this.#misses < limit ? RETRY_MS : undefined;
   }
 }

@@ -2,7 +2,7 @@
 
 import { WAKE_EVENTS } from "./aquifer.mjs";
 import { ResumePolicy } from "./resume-policy.mjs";
-import { STREAM_HEADER } from "./stream-handle.mjs";
+import { GATEWAY_ERROR, STREAM_HEADER } from "./stream-handle.mjs";
 
 // A request that fails this soon has probably not left the device.
 const OFFLINE_FAILURE_MS = 300;
@@ -59,6 +59,8 @@ export class ResumingReader {
     } else {
       this.#detach();
       this.#handle.forget();
+      // The node takes a proxy that has given up for a client that will return.
+      if (this.#handle.statusOf(response) === GATEWAY_ERROR && !response.redirected) this.#handle.cancel();
     }
     return { response, kept };
   }
@@ -67,16 +69,16 @@ export class ResumingReader {
   async read() {
     const { chunk } = await this.#await(this.#readConnection());
     if (chunk) this.#offset += chunk.length;
-    else this.release();
+    else this.#release();
     return chunk;
   }
 
   /** Frees the node's copy. */
-  release() {
+  #release() {
     if (this.#lifetime.signal.aborted) return;
     this.#detach();
     this.#handle.forget();
-    if (this.#handle.state.node) this.#handle.cancelOnce();
+    this.#handle.cancelOnce();
   }
 
   /**
@@ -189,15 +191,15 @@ export class ResumingReader {
       }
       if (pending) delay ??= policy.nextSilence();
     }
-    this.error = failure ?? connectionLost();
-    this.#connection.abort();
-    this.release();
+    this.#disconnect(failure ?? connectionLost());
+    this.#handle.forget();
+    if (this.#handle.state.node) this.#handle.cancel();
     throw this.error;
   }
 
   /**
    * Opens a second connection, which replaces the first if a node sends the response on it before the first makes progress.
-   * The status is undefined after a network error, and 0 if the response is not a node's.
+   * The status is undefined after a network error.
    *
    * @param {Promise<Progress> | undefined} pending
    * @param {number} timeout

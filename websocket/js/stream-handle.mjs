@@ -7,7 +7,9 @@ export const nativeFetch = globalThis.fetch;
 export const STREAM_HEADER = "x-aqueduct-stream";
 // How long a node holds a response for a client that has vanished.
 export const HOLD_MS = 300_000;
-const CANCEL = { timeoutMs: 5000, afterErrorMs: 1000, afterMissMs: 300, misses: 4 };
+const CANCEL = { timeoutMs: 5000, afterErrorMs: 1000, afterMissMs: 200, retries: 3, gatewayRetries: 8 };
+// The status of a response in which a front proxy reports that it cannot reach a node.
+export const GATEWAY_ERROR = -1;
 const STORAGE_PREFIX = "aquifer.answer.";
 
 /**
@@ -73,13 +75,14 @@ export class StreamHandle {
   }
 
   /**
-   * Returns the status of a resume, or 0 if no node has sent it.
+   * Returns the status of a node's response to a resume or a cancellation, and otherwise GATEWAY_ERROR or 0.
    *
    * @param {Response} response
    */
   statusOf(response) {
     const trusted = this.isEchoedBy(response) && (response.status !== 200 || response.headers.has(`${STREAM_HEADER}-original`));
-    return trusted ? response.status : 0;
+    if (trusted) return response.status;
+    return response.status >= 502 ? GATEWAY_ERROR : 0;
   }
 
   /**
@@ -119,11 +122,18 @@ export class StreamHandle {
     const deadline = Date.now() + HOLD_MS;
     for (let misses = 0; Date.now() < deadline; ) {
       const response = await this.cancelOnce();
-      if (response && ([204, 403, 410].includes(response.status) || ++misses === CANCEL.misses)) return;
-      await new Promise((resolve) => {
-        const timer = setTimeout(resolve, response ? CANCEL.afterMissMs : CANCEL.afterErrorMs);
-        if (!response) Object(timer).unref?.(); // Node.js may exit
-      });
+      if (!response) {
+        await backgroundSleep(CANCEL.afterErrorMs);
+        continue;
+      }
+      const { node } = this.state;
+      const status = this.statusOf(response);
+      if ([204, 403, 410].includes(status)) return;
+      if (misses >= (node && status === GATEWAY_ERROR ? CANCEL.gatewayRetries : CANCEL.retries)) {
+        if (node && status <= 0) console.warn(`Aquifer: could not cancel a request: /.aquifer/streams/ responded with status ${response.status}`);
+        return;
+      }
+      await backgroundSleep(CANCEL.afterMissMs * 2 ** misses++);
     }
   }
 
@@ -152,8 +162,19 @@ export class StreamHandle {
     const headers = { ...this.#login, [`${STREAM_HEADER}-secret`]: secret };
     const response = await nativeFetch(href, { ...init, headers, cache: "no-store", redirect: "manual" }).catch(() => undefined);
     if (!response || init.signal?.aborted) return undefined;
-    return response.url === href || this.isEchoedBy(response) ? response : undefined; // a service worker's offline page has another URL
+    // A service worker's offline response is a cached page with another URL, or one that it has built.
+    const built = globalThis.navigator?.serviceWorker?.controller && response.status > 0 && !response.headers.has("date");
+    return this.isEchoedBy(response) || (response.url === href && !built) ? response : undefined;
   }
+}
+
+/**
+ * Waits without keeping Node.js running.
+ *
+ * @param {number} ms
+ */
+function backgroundSleep(ms) {
+  return new Promise((resolve) => Object(setTimeout(resolve, ms)).unref?.());
 }
 
 /**
