@@ -100,7 +100,7 @@ export class ResumingReader {
   // The reader stays, and reports the failure if the page returns from the back/forward cache. A browser lets such a page's requests
   // finish, so one without a response, which may be saving a form, is left alone.
   #onPageHide = (/** @type {{ persisted: boolean }} */ { persisted }) => {
-    if (!this.#handle.name && (this.#body || !persisted)) this.#handle.cancelOnce();
+    if (!this.#handle.name && (this.#body || !persisted)) this.#handle.cancelOnLeaving();
   };
 
   #detach() {
