@@ -43,7 +43,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools compile compile-windows quick test test-subject test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-backlog bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-frameworks e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build docs dist image image-files deps tools compile compile-windows quick test test-subject test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-backlog bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-frameworks e2e-answers e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -212,7 +212,7 @@ release-check: ## Run what .ci/run leaves out: release-correctness, then release
 
 release-correctness: ## Check that nothing is lost, repeated or broken: all tests, races, fuzzing, real clients, kills, chaos and installation.
 	$(MAKE) -j1 e2e-sdk SHORT=1
-	$(MAKE) -j1 test-all lint docs compat compile-windows e2e-services e2e-interop e2e-tools e2e-realtime e2e-frameworks e2e-batch-faults e2e-usage \
+	$(MAKE) -j1 test-all lint docs compat compile-windows e2e-services e2e-interop e2e-tools e2e-realtime e2e-frameworks e2e-answers e2e-batch-faults e2e-usage \
 		e2e e2e-kill e2e-chaos e2e-sick-node e2e-replication e2e-regions e2e-region-loss e2e-deploy e2e-install fuzz race
 
 release-measurement: ## Compare speed, waits and fairness with other tools and with direct calls; needs an idle machine.
@@ -343,6 +343,9 @@ e2e-servers: $(if $(OLD),,$(RELEASED_NODE)) ## Load Apache, Puma, Node.js and ot
 
 e2e-frameworks: ## Cut the network of Rails, Socket.IO, Streamlit and other real pages that have the replay script; takes AQUIFER_BIN, ONLY and LONG.
 	.ci/e2e-frameworks $(AQUIFER_BIN:%=--aquifer %) $(if $(LONG),--long) $(if $(ONLY),--only $(ONLY))
+
+e2e-answers: $(if $(OLD),,$(RELEASED_NODE)) ## Cut, stop and reload the streamed answers of useChat, EventSource, Gradio and MCP in real browsers; takes AQUIFER_BIN, OLD, ONLY and LONG.
+	.ci/e2e-answers $(AQUIFER_BIN:%=--aquifer %) --old $(or $(OLD),$(RELEASED_NODE)) $(if $(LONG),--long) $(if $(ONLY),--only $(ONLY))
 
 e2e-clone-storm: ## Time a page of Gitea under 30 clones or a crawler, also for a first visitor: directly, behind HAProxy and behind a node; takes AQUIFER_BIN and ARMS.
 	.ci/e2e-services clone-storm $(AQUIFER_BIN:%=--aquifer %) $(if $(ARMS),--arms $(ARMS))

@@ -20,6 +20,8 @@ from visit import loading
 HOST = "firefox.test"
 FOLLOW_LINK = "Object.assign(document.createElement('a'), {href: `/?page=${Date.now()}`}).click()"
 
+calling = asyncio.Lock()
+
 
 @asynccontextmanager
 async def running_firefox() -> AsyncIterator[ClientConnection]:
@@ -29,15 +31,16 @@ async def running_firefox() -> AsyncIterator[ClientConnection]:
     program.env["HOME"] = program.folder
     Path(program.folder, "user.js").write_text(f'user_pref("network.dns.localDomains", "{HOST}");\n')
     async with servers.started(program) as process, connect(f"ws://{address}/session", ping_interval=None) as firefox:
-        await call(firefox, "session.new", capabilities={})
+        await call(firefox, "session.new", capabilities={"alwaysMatch": {"acceptInsecureCerts": True}})
         yield firefox
         await call(firefox, "browser.close")
         await asyncio.to_thread(process.wait)
 
 
 async def call(firefox: ClientConnection, method: str, **params: object) -> dict[str, Any]:
-    await firefox.send(json.dumps({"id": 1, "method": method, "params": params}))
-    response = json.loads(await firefox.recv())
+    async with calling:
+        await firefox.send(json.dumps({"id": 1, "method": method, "params": params}))
+        response = json.loads(await firefox.recv())
     if response["type"] != "success":
         raise RuntimeError(f"{method}: {response}")
     return dict(response["result"])

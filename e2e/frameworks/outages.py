@@ -2,11 +2,9 @@
 
 import argparse
 import asyncio
-import shutil
 from contextlib import AsyncExitStack
 
-from playwright.async_api import async_playwright
-
+from chromium import running_chromium
 from cli import absolute, exit_with, positive
 from firefox import browse, running_firefox
 from processes import require_loopback
@@ -42,12 +40,7 @@ async def in_chromium(visits: list[Visit], parallel: int) -> None:
         (BUILD / f"{visit.host}.log").write_text("".join(visit.trace))
         progress(f"{visit.site.name} {visit.arm} {visit.cut}: {', '.join([visit.losses, *visit.faults])}")
 
-    async with async_playwright() as playwright:
-        browser = await playwright.chromium.launch(
-            executable_path=shutil.which("chromium"),
-            args=["--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND", "--disable-gpu"],
-        )
-        context = await browser.new_context(viewport={"width": 400, "height": 300})
+    async with running_chromium() as context:
         await asyncio.gather(*map(run, sorted(visits, key=lambda visit: -visit.cut.seconds)))
 
 

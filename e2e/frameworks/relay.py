@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 
+TLS_HELLO = b"\x16\x03\x01"
 HANDSHAKE = re.compile(rb"(?is)(?=GET .*\nupgrade: websocket).*?\nhost: ([\w.-]+)")
 
 
@@ -16,11 +17,13 @@ class Connection:
     client: asyncio.StreamWriter
     server: asyncio.StreamWriter
     websocket_host: str = ""
+    tls: bool = False
     silent: bool = False
 
     async def copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError):
             while data := await reader.read(1 << 16):
+                self.tls |= data.startswith(TLS_HELLO)
                 if handshake := HANDSHAKE.match(data):
                     self.websocket_host = handshake[1].decode()
                 if not self.silent:
@@ -72,14 +75,14 @@ class Relay:
         self.refusing = False
 
     async def silence_for(self, seconds: float) -> None:
-        """Delays new connections. Open WebSockets never carry another byte, as after a change of networks."""
+        """Delays new connections. Open ones never carry another byte, as after a change of networks."""
         async with self.silence:
             for connection in self.connections:
                 connection.silent = True
             await asyncio.sleep(seconds)
             for connection in self.connections:
-                if not connection.websocket_host:
-                    connection.reset()  # or the browser's next request would wait on it for good
+                if not connection.websocket_host and not connection.tls:
+                    connection.reset()  # HTTP/1.1 has no pings, so the browser's next request would wait on it for good
 
     def websockets(self, host: str) -> list[Connection]:
         return [connection for connection in self.connections if connection.websocket_host == host]

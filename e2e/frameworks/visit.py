@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from playwright.async_api import BrowserContext, CDPSession, Error, Page, WebSocket
 
+from chromium import set_offline
 from relay import Relay, relay_to
 from sites import BUILD, OWN_PAGE, Site, eventually
 
@@ -16,12 +17,6 @@ LISTENERS = "for (const type of ['offline', 'online']) addEventListener(type, ()
 
 # Loading takes most of the CPU time. Several pages at once would make the others miss their heartbeats.
 loading = asyncio.Lock()
-
-
-async def set_offline(devtools: CDPSession, offline: bool) -> None:
-    """Sets navigator.onLine. Without a latency, Chromium reports the real state, and loopback counts as offline."""
-    state = {"offline": offline, "latency": 1, "downloadThroughput": -1, "uploadThroughput": -1}
-    await devtools.send("Network.overrideNetworkState", state)
 
 
 @dataclass(frozen=True)

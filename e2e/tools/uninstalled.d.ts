@@ -1,3 +1,2 @@
 // Only make e2e-tools installs these packages, so the linter does not have their types.
-declare module "ai";
 declare module "@ai-sdk/*";
