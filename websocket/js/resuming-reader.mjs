@@ -41,7 +41,7 @@ export class ResumingReader {
     if (earlier) earlier.#disconnect(new DOMException("resumeAnswer has taken over the response", "AbortError"));
     ResumingReader.#active.set(handle.state.id, this);
     signal?.addEventListener("abort", this.#onAbort);
-    globalThis.addEventListener?.("pagehide", this.#onPageHide);
+    for (const listener of this.#pageHideListeners) globalThis.addEventListener?.("pagehide", listener);
   }
 
   /**
@@ -100,14 +100,17 @@ export class ResumingReader {
   // The reader stays, and reports the failure if the page returns from the back/forward cache. A browser lets such a page's requests
   // finish, so one without a response, which may be saving a form, is left alone.
   #onPageHide = (/** @type {{ persisted: boolean }} */ { persisted }) => {
-    if (!this.#handle.name && (this.#body || !persisted)) this.#handle.cancelOnLeaving();
+    if (!this.#handle.name && (this.#body || !persisted)) this.#handle.cancelOnce();
   };
+
+  // Firefox may interrupt one listener when it closes a tab. A repeated cancellation is harmless.
+  #pageHideListeners = [this.#onPageHide, this.#onPageHide.bind(this)];
 
   #detach() {
     this.#lifetime.abort(this.error);
     ResumingReader.#active.delete(this.#handle.state.id);
     this.#signal?.removeEventListener("abort", this.#onAbort);
-    globalThis.removeEventListener?.("pagehide", this.#onPageHide);
+    for (const listener of this.#pageHideListeners) globalThis.removeEventListener?.("pagehide", listener);
   }
 
   /** @param {unknown} reason */

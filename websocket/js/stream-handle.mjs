@@ -137,12 +137,6 @@ export class StreamHandle {
     }
   }
 
-  /** Firefox often drops a closing tab's keepalive request, but not its beacon. Only the former can carry Authorization. */
-  cancelOnLeaving() {
-    this.cancelOnce();
-    navigator.sendBeacon?.(this.#url("/cancel"), this.state.secrets.join());
-  }
-
   async cancelOnce() {
     const attempt = new AbortController();
     const timer = setTimeout(() => attempt.abort(), CANCEL.timeoutMs);
