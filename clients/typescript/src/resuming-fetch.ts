@@ -95,6 +95,7 @@ export function resumingFetch(options: ResumingFetchOptions = {}): typeof fetch 
 async function sendCall(send: () => Promise<Response>, headers: Headers, backoff: Backoff): Promise<Response> {
   let lost: unknown;
   const mark = (error: unknown) => {
+    if (isDialError(error)) throw error;
     lost ??= error;
     headers.set(RESENT, "true");
     throw error;
@@ -103,6 +104,12 @@ async function sendCall(send: () => Promise<Response>, headers: Headers, backoff
   if (!lost || !response.headers.has(RESENT)) return response;
   await response.body?.cancel();
   throw lost;
+}
+
+/** Reports whether a request has certainly not been sent. Only a server's runtime has such codes. */
+function isDialError(error: unknown): boolean {
+  const code: unknown = Object(Object(error).cause ?? error).code;
+  return ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"].includes(String(code));
 }
 
 /** Returns what precedes /via/ in a URL's path, or undefined if the URL is not a route's. */

@@ -330,6 +330,16 @@ test("a web request that is cut before its response fails, and runs once", async
   assert.equal(target.count, 1);
 });
 
+test("a web request is sent again after a refused connection", async (t) => {
+  const { target, link } = await setUp(t);
+  const refused = new TypeError("fetch failed", { cause: { code: "ECONNREFUSED" } });
+  let tries = 0;
+  const send = resumingFetch({ fetch: (url, init) => (tries++ ? fetch(url, init) : Promise.reject(refused)) });
+  void target.next().then(({ response }) => response.end("done"));
+  const response = await send(`${link.url}/via/web${target.path}`, { method: "POST", headers: credentials });
+  assert.equal(await response.text(), "done");
+});
+
 const jobHeaders = { "X-Aqueduct-Job-Id": "7", "X-Aqueduct-Attempt": "1" };
 type Reply = (signal: AbortSignal) => Response | Promise<Response>;
 const noResponse = (signal: AbortSignal) =>
