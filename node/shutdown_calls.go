@@ -64,6 +64,7 @@ func (d *callDrain) begin() {
 	d.parts.keepsSites = d.sitesOpen
 	d.parts.callDeadline.Store(new(d.began.Add(d.limit)))
 	d.extendIfPeerServes()
+	d.shortenAnswerHolds()
 	d.requests.Drain(rejecting.Done())
 }
 
@@ -117,7 +118,7 @@ func (d *callDrain) inProgress() int {
 
 // closeIfIdle rejects new calls if none is in progress or awaits its client's retry, and reports whether that was so.
 func (d *callDrain) closeIfIdle() bool {
-	if d.sitesOpen || d.inProgress() > 0 || d.service.HasOrphans() {
+	if d.awaitsClients() || d.sitesOpen || d.inProgress() > 0 {
 		return false
 	}
 	d.requests.Close()

@@ -15,6 +15,9 @@ const (
 	briefRequestTime = time.Second
 	// lastRequestTime is how long a request may take to arrive on a connection that was opened or used just before the ports closed.
 	lastRequestTime = 250 * time.Millisecond
+	// A stopping node waits for a page that has vanished from its answer: for memberAnswerHold while a peer serves the site, and for
+	// loneAnswerHold otherwise.
+	memberAnswerHold, loneAnswerHold = time.Minute, 5 * time.Second
 )
 
 func (n *Node) hasSites() bool {
@@ -52,7 +55,7 @@ func (d *callDrain) serveSitesAlone(work context.Context, deadline time.Time) {
 // downloads that begin meanwhile.
 func (d *callDrain) awaitOlderWork(ctx context.Context) {
 	d.parts.awaitIdle(ctx)
-	pollUntil(ctx, func() bool { return d.socketsMayClose() && !d.service.HasOrphans() })
+	pollUntil(ctx, func() bool { return d.socketsMayClose() && !d.awaitsClients() })
 	for brief := 0; brief < 2; { // a slow request may start during one brief round
 		start := time.Now()
 		pollUntil(ctx, d.service.WatchWeb())
@@ -93,4 +96,22 @@ func (d *callDrain) closeSites(ctx context.Context) {
 	d.parts.server.SetKeepAlivesEnabled(false)
 	d.requests.Close()
 	d.sitesOpen = false
+	d.shortenAnswerHolds()
+}
+
+func (d *callDrain) shortenAnswerHolds() {
+	var hold time.Duration // no page can return
+	switch {
+	case d.peerServes():
+		hold = memberAnswerHold
+	case d.sitesOpen:
+		hold = loneAnswerHold
+	}
+	d.service.Answers().SetHoldTime(hold)
+}
+
+// awaitsClients reports whether a client that has gone may still return for its response.
+func (d *callDrain) awaitsClients() bool {
+	d.shortenAnswerHolds() // the peers may have changed
+	return d.service.HasOrphans() || d.service.Answers().AwaitsClients()
 }

@@ -58,6 +58,17 @@ func (q *Queue) Abandon(lane job.Lane, id job.ID, arrived time.Time) {
 	t.schedule(now)
 }
 
+// UndoAbandon reports that the client of a running call has returned, so that the call no longer lets another exceed the limit.
+func (t *Turn) UndoAbandon() {
+	target := t.place.tenantQueue.target
+	target.mu.Lock()
+	defer target.mu.Unlock()
+	if t.abandoned && !t.released {
+		t.abandoned = false
+		target.pace.CountAbandoned(t.slot, -1, time.Now())
+	}
+}
+
 // mostlyWaitedForSlot reports whether a call has spent most of its time in the queue, and for lack of a slot.
 func (p *Place) mostlyWaitedForSlot(arrived, waitEnd, now time.Time) bool {
 	l, waited := p.tenantQueue, waitEnd.Sub(arrived)-p.heldFor(now)

@@ -8,6 +8,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/abandoned"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -18,7 +19,7 @@ import (
 // OpenSink implements worker.WebClient.
 func (r *webRequest) OpenSink() *sink.Attempt {
 	if r.client.Answer != nil {
-		r.client.Answer.SetRunning(r.abandon)
+		r.client.Answer.SetRunning(&answers.Attempt{Abandon: r.abandon, UndoAbandon: r.permit.UndoAbandon})
 	}
 	if r.ctx.Err() != nil || chans.Poll(r.cancelled) {
 		return nil

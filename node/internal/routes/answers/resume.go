@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 )
@@ -77,7 +78,8 @@ func (a *Answer) beginResume() (*relay.Kept, Rest, error) {
 	case a.kept != nil && (!a.encoded || a.hasBytes || !a.filling): // a decoder blocks without its first bytes
 		return a.kept, Rest{Header: maps.Clone(a.header), Ended: !a.filling}, nil
 	case a.expiry != nil:
-		a.hold()
+		a.hold(time.Now())
+		a.clientReturned()
 	}
 	return nil, Rest{}, ErrPending
 }

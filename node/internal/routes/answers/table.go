@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// memoryPerAnswer derives the number of answers from the node's memory limit, or else from unlimitedMemory.
-	memoryPerAnswer, unlimitedMemory = 64 << 10, 4 << 30
+	// memoryPerAnswer covers a running request with its connections. It divides the node's memory limit, or else unlimitedMemory.
+	memoryPerAnswer, unlimitedMemory = 256 << 10, 4 << 30
 	// minBytes lets a node without a temporary file keep the answers that stay in memory.
 	minBytes = 64 << 20
 	// visitorDivisor gives a visitor's part of the node's limits. A whole office may have one address.
@@ -45,6 +45,7 @@ type Table struct {
 	warnings ratelog.Limiter
 
 	mu        sync.Mutex // guards what follows, and the marked fields of the answers
+	holdTime  time.Duration
 	byID      map[string]*Answer
 	total     usage
 	byVisitor map[string]usage
@@ -57,7 +58,10 @@ type usage struct{ answers, bytes int64 }
 
 // NewTable returns an empty Table.
 func NewTable(c Config) *Table {
-	t := &Table{cfg: c, byID: map[string]*Answer{}, byVisitor: map[string]usage{}, resumed: map[string]int64{}, lost: map[string]int64{}}
+	t := &Table{
+		cfg: c, holdTime: holdTime,
+		byID: map[string]*Answer{}, byVisitor: map[string]usage{}, resumed: map[string]int64{}, lost: map[string]int64{},
+	}
 	t.limit = usage{cmp.Or(c.MemoryLimit, unlimitedMemory) / memoryPerAnswer, max(c.MaxBytes, minBytes)}
 	promauto.With(c.Registerer).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "aquifer_answers_kept", Help: "Answers that pages can resume at this node.",

@@ -9,8 +9,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
 )
 
-// Fill starts with a buffer that suits events, and replaces it once that has been full.
-const fillSize, bulkFillSize = 4 << 10, 32 << 10
+// fillSize is small, because each open stream has such a buffer.
+const fillSize = 4 << 10
 
 // Kept is the copy of a web request's response, from which any number of clients read.
 type Kept struct{ attempt }
@@ -50,9 +50,6 @@ func (k *Kept) Fill(ctx context.Context, resp *Response, wrote func()) (err erro
 		if n, err = body.Read(buf); n > 0 {
 			err = cmp.Or(k.spool.Write(ctx, buf[:n]), err)
 			wrote()
-		}
-		if n == fillSize && len(buf) == fillSize {
-			buf = make([]byte, bulkFillSize)
 		}
 	}
 	if err != io.EOF { //nolint:errorlint // a wrapped io.EOF is a body that broke off

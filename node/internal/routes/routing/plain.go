@@ -73,7 +73,8 @@ func (r *Route) matchHead(q *job.Request) modelapi.Match {
 // site's own API.
 func (r *Route) isSiteRequest(q *job.Request) bool {
 	hasModelSetting := r.traits.onlyModels || r.traits.versioned || r.traits.hasQuota || r.HasKeys || r.RestrictsUsers()
-	return q.Attached && atPort(q) && !hasModelSetting && (isBrowser(q) || !r.assumesModels(q))
+	_, hasOrigin := q.Header("Origin") // Firefox lets an SDK replace User-Agent
+	return q.Attached && atPort(q) && !hasModelSetting && (hasOrigin || isBrowser(q) || !r.assumesModels(q))
 }
 
 // mayBeSite reports whether a request's path says nothing about its API: an application may have /api/v1/files too.

@@ -169,6 +169,7 @@ func TestPathMakesNoModelCallAtAPortWithReplay(t *testing.T) {
 	}{
 		"any client":      {func(*Config, *job.Request) {}, true},
 		"SDK in a page":   {func(_ *Config, q *job.Request) { q.Headers = append(q.Headers, sdk, browser) }, true},
+		"SDK in Firefox":  {func(_ *Config, q *job.Request) { q.Headers = append(q.Headers, sdk, job.Header{Name: "Origin"}) }, true},
 		"SDK":             {func(_ *Config, q *job.Request) { q.Headers = append(q.Headers, sdk) }, false},
 		"under /via/":     {func(_ *Config, q *job.Request) { q.Headers = nil }, false},
 		"idempotency key": {func(_ *Config, q *job.Request) { q.Attached = false }, false},

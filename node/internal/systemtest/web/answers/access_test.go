@@ -1,6 +1,7 @@
 package answers_test
 
 import (
+	"net/http"
 	"testing"
 	"time"
 
@@ -37,5 +38,27 @@ func TestOnlyAnEqualPOSTJoins(t *testing.T) {
 			other.send(n).expectHeader(answers.NodeHeader, "").expectWhole(events(2, 0)).expectBackend(2+i, 0)
 		}
 		p.resume(n, 200)
+	})
+}
+
+func TestBeaconCancelsButCannotResume(t *testing.T) {
+	inCluster(t, func(s *site, _, entry, _ *nodetest.Node) {
+		p := s.newPage("POST", "events=999").send(entry)
+		for _, tt := range []struct {
+			action, header, body string
+			want                 int
+		}{
+			{"?next=" + p.id, "", p.secret, 403}, // another site's form could otherwise set a cookie
+			{"?next=" + p.id, p.secret, "", 200},
+			{"/cancel", "", "two\nlines", 403},
+			{"/cancel", "", p.secret, 204},
+		} {
+			p.body = tt.body
+			p.accept(p.do(p.connect(), entry, "POST", answers.PortPrefix+p.id+tt.action, http.Header{"Cookie": {p.cookie}, answers.SecretHeader: {tt.header}}))
+			if p.away(0); p.resp.StatusCode != tt.want {
+				s.t.Errorf("%+v: got %d", tt, p.resp.StatusCode)
+			}
+		}
+		s.expectBackend(2, 0)
 	})
 }

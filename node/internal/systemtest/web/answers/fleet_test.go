@@ -68,9 +68,9 @@ func TestStoppingMemberFinishesItsAnswersButNotItsFeeds(t *testing.T) {
 				start := time.Now()
 				stopping.Leave()
 				if stopsHolder {
-					p.away(time.Minute).resume(entry, 200)
+					p.away(50*time.Second).resume(entry, 200).away(45*time.Second).resume(entry, 200) // after its end
 				}
-				p.expectWhole(events(90, 0))
+				p.expectWhole(events(90, 0)).cancel(entry, 204)
 				if took := stopping.Left(start); took > 100*time.Second {
 					s.t.Errorf("the shutdown took %v", took)
 				}

@@ -121,3 +121,26 @@ func TestVanishedClientsKeepNoOtherVisitorWaiting(t *testing.T) {
 		running.away(4*time.Minute).resume(n, 200).expectWhole(events(200, 0)).expectBackend(3, 0)
 	}, oneSlot)
 }
+
+func TestResumedAnswerCountsAgainstTheLimitAgain(t *testing.T) {
+	for query, status := range map[string]int{"events=20": 200, "think=20": 202} {
+		atOneNode(t, func(s *site, n *nodetest.Node) {
+			s.newPage("POST", query).start(n).away(50*time.Millisecond).resume(n, status)
+			other := s.newPage("POST", "events=1")
+			other.machine, other.cookie = "laptop.test", "login=bob"
+			other.start(n)
+			time.Sleep(15 * time.Second)
+			s.expectBackend(1, 1)
+		}, oneSlot)
+	}
+}
+
+func TestVanishedClientHardlyDelaysALoneNodesStop(t *testing.T) {
+	atOneNode(t, func(s *site, n *nodetest.Node) {
+		s.newPage("POST", "events=999").send(n).away(time.Second)
+		s.newPage("POST", "events=2").send(n).away(0)
+		if took := n.Stop(); took > 7*time.Second {
+			s.t.Errorf("the shutdown took %v", took)
+		}
+	})
+}
