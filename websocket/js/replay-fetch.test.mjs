@@ -205,7 +205,7 @@ test("a service worker's offline response counts as a network error", async (t) 
   f.on.resume = (call) => (f.resume.length < 40 ? call.respond(503) : call.keep().end());
   f.first.fail();
   await f.pass(40_000);
-  assert.equal(f.result, "é");
+  assert.deepEqual([f.result, f.resume[0].init.method], ["é", "POST"]);
 });
 
 test("the cancellation of a lost answer outlasts a front proxy's errors, and warns if it fails", async (t) => {

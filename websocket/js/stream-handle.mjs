@@ -109,7 +109,8 @@ export class StreamHandle {
     url.searchParams.set("next", hashSecret(following));
     url.searchParams.set("pad", "1"); // Firefox withholds the headers until the body's first byte
     if (!this.state.needsCookies) url.searchParams.set("offset", String(offset));
-    const response = await this.#send(url, current, { signal });
+    const method = globalThis.navigator?.serviceWorker?.controller ? "POST" : "GET"; // a worker may cache every GET
+    const response = await this.#send(url, current, { method, signal });
     if (response && [200, 202, 403, 409].includes(this.statusOf(response))) {
       this.update({ secrets: [following, randomId()] });
       this.noteNode(response);
