@@ -19,8 +19,10 @@ import (
 )
 
 const (
-	// PortPrefix precedes an ID in the paths at a route's port, and PeerPrefix does so between nodes.
-	PortPrefix, PeerPrefix = "/.aquifer/streams/", "/internal/streams/"
+	// PortPrefix precedes an ID in the paths at a route's port.
+	PortPrefix = "/.aquifer/streams/"
+	// PeerPrefix replaces PortPrefix between nodes.
+	PeerPrefix = "/internal/streams/"
 
 	// IDHeader echoes the ID in a response. In a request, only a port sets it, to the ID and the visitor.
 	IDHeader = "X-Aqueduct-Stream"

@@ -2,12 +2,8 @@ package ports
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
-	"time"
-
-	"golang.org/x/net/http/httpguts"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -36,25 +32,10 @@ func (h *Handler) serveAnswer(w http.ResponseWriter, r *http.Request) bool {
 	}
 	w.Header().Set(answers.IDHeader, id)
 	r.URL.Path, r.URL.RawPath = answers.PeerPrefix+rest, ""
-	secret := r.Header.Get(answers.SecretHeader)
-	switch {
-	case cancels && secret == "":
-		secret = beaconSecrets(w, r)
-	case !cancels && r.Method == http.MethodPost: // a service worker cannot cache that
+	if !cancels && r.Method == http.MethodPost { // a service worker cannot cache that
 		r.Method = http.MethodGet
 	}
-	r.Header = http.Header{answers.SecretHeader: {secret}} // peers would trust others
+	r.Header = http.Header{answers.SecretHeader: r.Header[answers.SecretHeader]} // peers would trust others
 	h.Answers.ServeHTTP(w, r)
 	return true
-}
-
-// beaconSecrets returns the body of a cancellation. A closing tab of Firefox reliably sends only beacons, which have no headers.
-func beaconSecrets(w http.ResponseWriter, r *http.Request) string {
-	const maxBytes, timeout = 256, 10 * time.Second
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(timeout)) // fails only without a connection
-	body, err := io.ReadAll(io.LimitReader(r.Body, maxBytes))
-	if err != nil || !httpguts.ValidHeaderFieldValue(string(body)) { // a peer that cannot be sent a request counts as unreachable
-		return ""
-	}
-	return string(body)
 }

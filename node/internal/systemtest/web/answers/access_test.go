@@ -41,24 +41,17 @@ func TestOnlyAnEqualPOSTJoins(t *testing.T) {
 	})
 }
 
-func TestBeaconCancelsButCannotResume(t *testing.T) {
-	inCluster(t, func(s *site, _, entry, _ *nodetest.Node) {
-		p := s.newPage("POST", "events=999").send(entry)
-		for _, tt := range []struct {
-			action, header, body string
-			want                 int
-		}{
-			{"?next=" + p.id, "", p.secret, 403}, // another site's form could otherwise set a cookie
-			{"?next=" + p.id, p.secret, "", 200},
-			{"/cancel", "", "two\nlines", 403},
-			{"/cancel", "", p.secret, 204},
+func TestPortChecksAResumeAndAcceptsAPOST(t *testing.T) {
+	atOneNode(t, func(s *site, n *nodetest.Node) {
+		p := s.newPage("POST", "events=1").send(n)
+		resume := p.id + "?next=" + p.id // keeps the secret
+		for target, want := range map[string]int{
+			resume: 200, resume + "&offset=999": 409, resume + "&offset=-1": 400, p.id: 400, "../cluster/traffic": 400, resume + "&node=other": 404,
 		} {
-			p.body = tt.body
-			p.accept(p.do(p.connect(), entry, "POST", answers.PortPrefix+p.id+tt.action, http.Header{"Cookie": {p.cookie}, answers.SecretHeader: {tt.header}}))
-			if p.away(0); p.resp.StatusCode != tt.want {
-				s.t.Errorf("%+v: got %d", tt, p.resp.StatusCode)
+			resp, err := p.do(p.connect(), n, "POST", answers.PortPrefix+target, http.Header{answers.SecretHeader: {p.secret}})
+			if err != nil || resp.StatusCode != want {
+				s.t.Errorf("%s: got %v and %v, want %d", target, resp, err, want)
 			}
 		}
-		s.expectBackend(2, 0)
 	})
 }
