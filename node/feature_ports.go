@@ -34,10 +34,12 @@ func (n *Node) listenForRoute(address string) (net.Listener, error) {
 // behind the check of browser requests too.
 func (n *Node) addPorts(p *parts, guarded []mux.Route, sameSite http.Handler) {
 	p.server.BaseContext = ports.BaseContext
+	// An answer's secret replaces the token, which a page does not have.
+	needsToken := func(r mux.Route) bool { return !strings.Contains(r.Pattern, answers.PeerPrefix) }
 	handler := &ports.Handler{
 		Ports: &n.ports, Routes: n.via.Load().Routes, Dialed: p.egress.Dialed, Draining: n.draining.Load,
 		API: p.server.Handler, Via: mux.New(guarded), SameSiteVia: sameSite,
-		Answers: mux.New(slices.DeleteFunc(slices.Clone(n.routes), func(r mux.Route) bool { return !strings.Contains(r.Pattern, answers.PeerPrefix) })),
+		Answers: mux.New(slices.DeleteFunc(slices.Clone(n.routes), needsToken)),
 	}
 	if n.cfg.AccessLog {
 		log := accesslog.Log{Handler: n.deps.Logger.Handler(), Routes: handler.Routes}

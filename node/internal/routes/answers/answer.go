@@ -48,7 +48,7 @@ func (a *Answer) SetRunning(attempt *Attempt) {
 	a.table.mu.Lock()
 	defer a.table.mu.Unlock()
 	if a.attempt = attempt; attempt == nil && len(a.connections) == 0 {
-		a.remove()
+		a.abort()
 	}
 }
 
@@ -56,23 +56,25 @@ func (a *Answer) SetRunning(attempt *Attempt) {
 func (a *Answer) End(err error) {
 	a.table.mu.Lock()
 	defer a.table.mu.Unlock()
-	a.attempt = nil // it refers to the whole request
+	a.attempt = nil // it would keep the whole request in memory
 	if a.kept == nil {
 		a.failure = err
 		close(a.decided)
-		a.remove()
+		a.abort()
 	}
 }
 
 // Cancel ends the request as a hang-up would, and deletes the answer.
 func (a *Answer) Cancel() {
-	defer a.Attach(func() {}) // cuts a connection on which a write is blocked
 	a.table.mu.Lock()
 	defer a.table.mu.Unlock()
-	a.remove()
+	a.abort()
+	if len(a.connections) > 0 { // a write to a dead one would stay blocked
+		time.AfterFunc(overlapTime, a.cutAll)
+	}
 }
 
-// listed reports whether a client can still find the answer. The caller holds Table.mu, as for unlist, remove and lose.
+// listed reports whether a client can still find the answer. The caller holds Table.mu, as for unlist, abort and lose.
 func (a *Answer) listed() bool { return a.table.byID[a.request.ID] == a }
 
 // unlist frees the answer's ID and its bytes. Its request then ends with its last connection.
@@ -84,19 +86,19 @@ func (a *Answer) unlist() {
 	a.table.charge(a.request, usage{-1, -a.bytes})
 	a.stopExpiry()
 	if a.kept != nil && !a.filling {
-		go a.kept.Spool().Drop() // it erases the blocks on the disk
+		go a.kept.Spool().Drop() // it writes to the disk, which must not block Table.mu
 	}
 }
 
-func (a *Answer) remove() {
+func (a *Answer) abort() {
 	a.unlist()
 	a.cancel()
 }
 
-// lose removes an answer that no client has cancelled.
+// lose aborts an answer that no client has cancelled.
 func (a *Answer) lose() {
 	if a.listed() && !a.delivered {
 		a.table.lost[a.request.Route]++
 	}
-	a.remove()
+	a.abort()
 }

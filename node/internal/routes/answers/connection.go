@@ -45,6 +45,14 @@ func (c *Connection) cutEarlier() {
 	}
 }
 
+func (a *Answer) cutAll() {
+	a.table.mu.Lock()
+	defer a.table.mu.Unlock()
+	for _, c := range a.connections {
+		c.cut()
+	}
+}
+
 // Detach removes the connection. delivered reports whether it has taken all that there is. Detach may be called more than once.
 func (c *Connection) Detach(delivered bool) {
 	a := c.answer
@@ -59,7 +67,7 @@ func (c *Connection) Detach(delivered bool) {
 	switch started := a.attempt != nil || a.kept != nil; {
 	case len(a.connections) > 0:
 	case !started || !a.listed():
-		a.remove()
+		a.abort()
 	default:
 		a.hold(time.Now()) // even delivered bytes may be in the buffers of a dead connection
 		if !delivered && a.attempt != nil {

@@ -49,7 +49,7 @@ func (a *Answer) Fill(ctx context.Context, resp *relay.Response) bool {
 		if slides {
 			keepFrom = max(keepFrom, spool.Size()-recentBytes)
 		}
-		if slides && resp.Standing != nil && time.Since(checkedAt) > holdTime {
+		if slides && resp.Standing != nil && time.Since(checkedAt) > holdTime { // a client that needs older bytes has outstayed its hold
 			keepFrom, checkedAt, sizeThen = max(keepFrom, sizeThen), time.Now(), spool.Size()
 		}
 		spool.Forget(keepFrom)

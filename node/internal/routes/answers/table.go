@@ -140,6 +140,6 @@ func (t *Table) Close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, a := range t.byID {
-		a.remove()
+		a.abort()
 	}
 }

@@ -5,7 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
+	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
@@ -53,5 +55,23 @@ func TestPortChecksAResumeAndAcceptsAPOST(t *testing.T) {
 				s.t.Errorf("%s: got %v and %v, want %d", target, resp, err, want)
 			}
 		}
+	})
+}
+
+func TestUsersWithTokensResumeOnlyTheirOwnAnswersFromAPool(t *testing.T) {
+	atOneNode(t, func(s *site, n *nodetest.Node) {
+		s.Net.Point("twin.test", s.Net.Machine("backend.test"))
+		s.newPage("POST", "events=9").send(n).resume(n, 404).expectBackend(0, 0)
+		ada := s.newPage("POST", "events=9")
+		bob := *ada
+		ada.token, bob.token = "token-of-ada", "token-of-bob"
+		ada.send(n).read(1).away(0)
+		bob.send(n).expectHeader(answers.NodeHeader, "").expectWhole(events(9, 0))
+		ada.resume(n, 200).expectWhole(events(9, 0)).expectBackend(2, 0)
+		n.Stop()
+		n.Start()
+		ada.resume(n, 410)
+	}, fixture.WithUserTokens, func(c *node.Config) {
+		c.Routes["chat"] = node.Route{URLs: "http://backend.test http://twin.test", Listen: ":3000", Replay: true}
 	})
 }

@@ -111,7 +111,7 @@ func (s *site) expectBackend(requests, running int) []*http.Request {
 // page is a marked request, as the script sends and resumes it.
 type page struct {
 	*site
-	method, query, body, cookie, machine string
+	method, query, body, cookie, token, machine string
 
 	id, secret, node string
 	hangUp           context.CancelFunc
@@ -136,6 +136,9 @@ func (p *page) do(ctx context.Context, n *nodetest.Node, method, target string, 
 
 func (p *page) request(ctx context.Context, n *nodetest.Node) (*http.Response, error) {
 	header := http.Header{"Cookie": {p.cookie}, "Content-Type": {"application/json"}, "Accept-Encoding": {"gzip"}}
+	if p.token != "" {
+		header.Set("X-Aqueduct-Token", p.token)
+	}
 	return p.do(ctx, n, p.method, "/api/v1/chat?"+p.query+"&aqueduct_stream="+p.id, header)
 }
 
