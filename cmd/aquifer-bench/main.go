@@ -1,5 +1,5 @@
 // Command aquifer-bench measures a node from outside: its throughput, its cost per job, its startup with a large backlog, and whether
-// its resource use grows over time. See docs/internals/benchmarks.md.
+// its resource use grows over time. See README.md.
 //
 // It runs its own target and webhook receiver and tracks every job. Its baseline, measured in the same run, is a relay that makes the
 // same HTTP hops and stores nothing. It listens only on loopback, stops every process that it starts, and removes its files. It fails

@@ -1,4 +1,4 @@
-// Command aquifer-scenario injects faults into clusters of real nodes and checks the outcome of every job. See docs/internals/scenarios.md.
+// Command aquifer-scenario injects faults into clusters of real nodes and checks the outcome of every job. See README.md.
 //
 // It starts the nodes, Valkey, a target and a webhook receiver, with a fault-injecting proxy in every connection between them. It
 // submits jobs at a steady rate and retries each until it is acknowledged. It listens only on loopback, stops every process that it

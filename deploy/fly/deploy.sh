@@ -12,7 +12,7 @@ Usage: deploy/fly/deploy.sh [OPTION...] APP REGION...
   --config FILE   YAML file with routes and limits; pass it every time
   --site          publish the route at port 8088 on the internet, as in site.yaml; pass it every time
   --secrets FILE  NAME=value lines, such as tokens and API keys; the app keeps them
-  --valkey URL    Valkey that all regions share, for copies of jobs, idempotency keys and WebSocket replay; the app keeps it
+  --valkey URL    Valkey that all regions share, for copies of jobs, idempotency keys and WebSocket transcripts; the app keeps it
   --org ORG       organization of a new app
   --machines N    least number of Machines in each region (default 2)
   --rotate-peer-secret
@@ -222,7 +222,7 @@ if [[ -z $config ]]; then
 fi
 if ! has_secret AQUIFER_VALKEY_URL; then
 	echo "Without --valkey, the jobs of a lost region wait for it, and a job that is resubmitted in another region runs twice."
-	echo "Without --valkey, a WebSocket session cannot resume in another region, or while its Machine restarts."
+	echo "Without --valkey, a WebSocket session cannot replay its messages while its Machine is dead."
 fi
 if has_secret "$tokens" && ! has_secret 'AQUIFER_ADMIN_TOKENS(_FILE)?'; then
 	echo "Without the secret AQUIFER_ADMIN_TOKENS, nobody can pause a backend or read the whole usage."

@@ -1,5 +1,5 @@
 // Command jetstream is what a team might build instead of running Aquifer: POST /jobs on an embedded NATS JetStream work queue.
-// aquifer-bench measures it as a peer; see docs/internals/benchmarks.md.
+// aquifer-bench measures it as a peer; see cmd/aquifer-bench/README.md.
 //
 // It stores, deduplicates and retries jobs. It has no rate limits, fairness between tenants, job status, signatures or metrics.
 package main

@@ -6,7 +6,7 @@
 //
 // The reason is that a key cannot be kept on one node. A handoff or a takeover moves 10,000 jobs in many steps and may stop after
 // any, and a call goes to the owner of its route instead of its user. With this rule, no code that places or moves jobs needs to
-// keep their order. See docs/internals/order-keys.md.
+// keep their order. See docs/internals/cluster.md.
 package keyorder
 
 import (

@@ -1,5 +1,5 @@
 // Package fleets plays generated fleets through generated faults in virtual time, and checks what their clients and backends saw
-// against the manual. It has only tests. See docs/internals/fleets.md.
+// against the manual. It has only tests. See README.md.
 //
 // A seed draws a plan: a fleet and a timetable of faults. A world plays the plan with real nodes on package nodetest, and records
 // events. A checker turns the plan and the events into a report. All times are in seconds since the load began.
