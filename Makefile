@@ -101,7 +101,7 @@ $(GOTESTSUM):
 	mv .tools/gotestsum $@
 
 SYSTEMTEST := node/internal/systemtest
-SUBJECTS   := jobs models web fleet websockets batches storage
+SUBJECTS   := jobs models web fleet websockets batches storage loopback
 
 # A test binary with one of these modules is slow to link, and most of them start whole nodes.
 LARGE_MODULES := cockroachdb/pebble|modernc.org/sqlite|valkey-io/valkey-go|xuri/excelize|superfly/fly-go
@@ -133,7 +133,7 @@ compile-windows: ## Check that cmd/aquifer compiles for Windows.
 test: deps compile ## Install what the tests need, and test the root module, e2e/ and the clients, without the long scenarios.
 	$(MAKE) --jobs 2 test-root test-others
 
-test-subject: $(GOTESTSUM) ## Test whole nodes on one SUBJECT: jobs, models, web, fleet, websockets, batches or storage.
+test-subject: $(GOTESTSUM) ## Test whole nodes on one SUBJECT: jobs, models, web, fleet, websockets, batches, storage or loopback.
 	$(if $(filter $(SUBJECTS),$(SUBJECT)),,$(error SUBJECT must be one of $(SUBJECTS); got "$(SUBJECT)"))
 	.ci/valkey
 	$(GO_TEST) -parallel $(PACKAGES) $(TEST_FLAGS) ./$(SYSTEMTEST)/$(SUBJECT)/...
@@ -143,7 +143,7 @@ test-all: ## Run make test with the long scenarios and those in a browser, and w
 	$(MAKE) test TEST_FLAGS= E2E_PACKAGES=./...
 
 # The slowest packages start first, so that none of them runs alone at the end.
-SLOWEST = ./$(SYSTEMTEST)/{fleet,models,jobs,web}
+SLOWEST = ./$(SYSTEMTEST)/{fleet,models,jobs,web,loopback}
 
 test-root: $(GOTESTSUM)
 	$(GO_TEST) -parallel $(PACKAGES) $(TEST_FLAGS) $(SLOWEST) ./cmd/aquifer ./cluster/valkey ./node ./node/store/... ./...

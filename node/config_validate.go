@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/drain"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/signing"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
@@ -151,4 +153,18 @@ func (c TracingConfig) check(r *settings.Report) {
 	if c.enabled() {
 		c.parse("", r)
 	}
+}
+
+// checkProvided returns an error if the settings select an adapter that is not among those provided.
+func (c AdaptersConfig) checkProvided(provided []adapter.Adapter) error {
+	missing := func(name string) bool {
+		return !slices.ContainsFunc(provided, func(a adapter.Adapter) bool { return a.Name() == name })
+	}
+	switch {
+	case c.Name != "http" && missing(c.Name):
+		return fmt.Errorf("node: AQUIFER_ADAPTER is %s, but Deps.Adapters has no adapter of that name", c.Name)
+	case c.MCPHTTP && missing("mcp-http"):
+		return errors.New("node: AQUIFER_MCP_HTTP is true, but Deps.Adapters has no adapter named mcp-http")
+	}
+	return nil
 }

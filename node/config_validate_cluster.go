@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster/valkey"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/drain"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
@@ -173,4 +174,39 @@ func (c *Config) warnOfTranscriptStore(r *settings.Report) {
 	if name, err := c.Valkey.problem(); err != nil {
 		r.Warnf(name, "%v; WebSocket transcripts are kept on disk instead", err)
 	}
+}
+
+// checkReplication names an invalid key by its position, never by its value.
+func (c *Config) checkReplication(r *settings.Report) {
+	for i, key := range c.Replication.Keys {
+		if len(key) < replication.MinKeyLength && (c.Replication.enabled() || c.transcriptsInValkey()) {
+			r.AddError("AQUIFER_REPLICATION_KEYS", fmt.Errorf("key %d must have at least %d characters, got %d", i+1, replication.MinKeyLength, len(key)))
+		}
+	}
+	if !c.Replication.enabled() {
+		return
+	}
+	if c.Valkey.URL == "" {
+		r.Reject("AQUIFER_REPLICATION", "off"+withoutValkey, c.Replication.Mode)
+	} else if !c.shares() { // checkSharedStore reports it otherwise
+		r.AddError("AQUIFER_VALKEY_URL", link.Check(c.Valkey.URL))
+	}
+	group := c.Replication.Group
+	r.Check(cluster.CheckID(group) == nil && !strings.ContainsAny(group, "{}"), "AQUIFER_REPLICATION_GROUP",
+		"visible ASCII without commas, equals signs or braces", group)
+}
+
+// warnOfOverriddenPlacement reports the placement settings that a cluster defeats.
+func (c *Config) warnOfOverriddenPlacement(r *settings.Report) {
+	if !c.Cluster.Enabled || c.Registry.URL == "" {
+		return
+	}
+	warn := func(name, value string) {
+		if value != "" {
+			r.Warnf(name, "the cluster ignores it and forwards any job to any member; unset AQUIFER_CLUSTER_ENABLED to keep the control plane's placement")
+		}
+	}
+	warn("AQUIFER_REGISTRY_RESERVED_FOR", c.Registry.ReservedFor)
+	warn("AQUIFER_REGISTRY_ROLE", c.Registry.Role)
+	warn("AQUIFER_REGISTRY_POOLS", c.Registry.Pools)
 }

@@ -173,7 +173,7 @@ func TestOnlyAnOpenPortWithoutTokensWarns(t *testing.T) {
 		want   int
 	}{{net.IPv6zero, nil, 1}, {net.IPv6loopback, nil, 0}, {net.IPv6zero, []string{"a-token"}, 0}} {
 		var log logbook.Book
-		n := &Node{cfg: Config{Auth: AuthConfig{APITokens: c.tokens}}, deps: Deps{Logger: log.Logger()}, addr: &net.TCPAddr{IP: c.ip}}
+		n := &instance{env: &env{cfg: Config{Auth: AuthConfig{APITokens: c.tokens}}, deps: Deps{Logger: log.Logger()}}, addr: &net.TCPAddr{IP: c.ip}}
 		if n.warnIfExposed(); len(log.Lines()) != c.want {
 			t.Errorf("%v with the tokens %q logs %q", c.ip, c.tokens, log.Lines())
 		}

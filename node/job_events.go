@@ -48,11 +48,11 @@ type jobObserver struct {
 }
 
 // observer returns nil without a callback. No hook is installed then.
-func (n *Node) observer() *jobObserver {
-	if n.deps.OnJobEvent == nil {
+func (e *env) observer() *jobObserver {
+	if e.deps.OnJobEvent == nil {
 		return nil
 	}
-	return &jobObserver{n.deps.OnJobEvent, n.deps.Logger}
+	return &jobObserver{e.deps.OnJobEvent, e.deps.Logger}
 }
 
 // emit recovers from a panic in the callback, which would otherwise interrupt the job between two of its steps.

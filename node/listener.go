@@ -1,78 +1,107 @@
 package node
 
 import (
+	"context"
 	"crypto/tls"
-	"crypto/x509"
+	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"net/url"
 	"slices"
 	"strconv"
-	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/crosssite"
-	"github.com/aquifer-fleet/aquifer/node/internal/settings"
+	"github.com/aquifer-fleet/aquifer/cluster/gossip"
+	"github.com/aquifer-fleet/aquifer/registry"
 )
 
-// crossSiteGuard returns the check of browser requests. It also allows the names that other settings give to the node.
-func (c *Config) crossSiteGuard() crosssite.Guard {
-	hosts := slices.Clone(c.Browsers.AllowedHosts)
-	for _, own := range []string{c.Cluster.SelfAddr, c.Adapters.A2APublicURL} {
-		if u, err := url.Parse(own); err == nil {
-			hosts = append(hosts, u.Hostname())
+// listeners holds the node's open ports.
+type listeners struct {
+	api   net.Listener // nil with Deps.NoListener
+	debug net.Listener // nil without AQUIFER_DEBUG_ADDR
+	port  string       // the API port to advertise; empty without a registry
+}
+
+// listen opens the ports. It runs first because opening the store modifies it, and a node that cannot serve must leave the
+// store untouched. A client that connects early waits until the node serves.
+func (n *instance) listen(ctx context.Context) (l listeners, err error) {
+	if !n.deps.NoListener {
+		if err := n.reloads.loadCertificate(); err != nil {
+			return l, err
+		}
+		if l.api, err = n.deps.Listen(ctx, "tcp", n.cfg.Listen); err != nil {
+			return l, fmt.Errorf("AQUIFER_LISTEN or PORT is %s: %w", n.cfg.Listen, err)
+		}
+		l.api = n.secure(n.conns.APIListener(l.api))
+	}
+	if err := n.checkGossipPort(); err != nil {
+		return l, errors.Join(err, l.close())
+	}
+	if n.cfg.Registry.URL != "" {
+		if l.port, err = registry.AdvertisedPort(l.api.Addr()); err != nil {
+			return l, errors.Join(err, l.close())
 		}
 	}
-	return crosssite.Guard{Origins: c.Browsers.AllowedOrigins, Hosts: hosts, TokenRequired: c.Auth.enabled()}
+	if n.cfg.DebugAddr == "" {
+		return l, nil
+	}
+	debug, err := n.deps.Listen(ctx, "tcp", n.cfg.DebugAddr)
+	if err != nil {
+		return l, errors.Join(fmt.Errorf("AQUIFER_DEBUG_ADDR is %s: %w", n.cfg.DebugAddr, err), l.close())
+	}
+	l.debug = debug
+	return l, nil
+}
+
+// checkGossipPort fails early if the gossip port is unavailable. The provider opens that port only after the store is open.
+func (n *instance) checkGossipPort() error {
+	c := n.cfg.Cluster
+	if !c.Enabled || c.Provider != providerGossip {
+		return nil
+	}
+	if err := gossip.Try(n.deps.Gossip, c.GossipBind); err != nil {
+		return fmt.Errorf("AQUIFER_CLUSTER_GOSSIP_BIND is %s: %w", c.GossipBind, err)
+	}
+	return nil
+}
+
+// close closes the listeners after a failed start. Otherwise the servers close them.
+func (l listeners) close() (err error) {
+	for _, listener := range []net.Listener{l.api, l.debug} {
+		if listener != nil {
+			err = errors.Join(err, listener.Close())
+		}
+	}
+	return err
+}
+
+// listenForRoute opens a route's port. It has the API's certificate, because its clients send the same tokens.
+func (n *instance) listenForRoute(address string) (net.Listener, error) {
+	if n.reloads.certificate.Load() == nil { // the node has no API port
+		if err := n.reloads.loadCertificate(); err != nil {
+			return nil, err
+		}
+	}
+	l, err := n.deps.Listen(context.Background(), "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return n.secure(n.conns.PortListener(l)), nil
 }
 
 // secure returns l with TLS if the node has a certificate.
-func (n *Node) secure(l net.Listener) net.Listener {
+func (n *instance) secure(l net.Listener) net.Listener {
 	if !n.cfg.TLS.enabled() {
 		return l
 	}
 	return tls.NewListener(l, &tls.Config{
 		MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &n.certificate.Load().chain, nil },
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &n.reloads.certificate.Load().chain, nil },
 	})
 }
 
-// certificate is the certificate chain of the API port. It is immutable.
-type certificate struct {
-	chain tls.Certificate
-	// expires is the earliest expiry in the chain, because clients also reject an expired intermediate certificate.
-	expires time.Time
-}
-
-// load reads the certificate, or reports why it cannot.
-func (c TLSConfig) load(r *settings.Report) *certificate {
-	chain, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
-	r.AddError("AQUIFER_TLS_CERT_FILE and AQUIFER_TLS_KEY_FILE", err)
-	loaded := &certificate{chain: chain}
-	for _, der := range chain.Certificate {
-		if parsed, err := x509.ParseCertificate(der); err == nil && (loaded.expires.IsZero() || parsed.NotAfter.Before(loaded.expires)) {
-			loaded.expires = parsed.NotAfter
-		}
-	}
-	return loaded
-}
-
-// loadCertificate reads the certificate for new connections. After an error the previous certificate stays in use.
-func (n *Node) loadCertificate() error {
-	if !n.cfg.TLS.enabled() {
-		return nil
-	}
-	var r settings.Report
-	loaded := n.cfg.TLS.load(&r)
-	if err := errorOf(r); err != nil {
-		return err
-	}
-	n.certificate.Store(loaded)
-	n.deps.Logger.Info("loaded the TLS certificate", "expires", loaded.expires)
-	return nil
-}
-
 // urlAttrs returns the log attributes with the URL of the console and the base URL of each route, as seen from this machine.
-func (n *Node) urlAttrs() []any {
+func (n *instance) urlAttrs() []any {
 	addr, ok := n.addr.(*net.TCPAddr)
 	if !ok {
 		return nil
@@ -96,7 +125,7 @@ func (n *Node) urlAttrs() []any {
 }
 
 // warnIfExposed logs that other machines can use the node without a token.
-func (n *Node) warnIfExposed() {
+func (n *instance) warnIfExposed() {
 	addr, ok := n.addr.(*net.TCPAddr)
 	exposed := ok && !addr.IP.IsLoopback()
 	if !exposed || n.cfg.Auth.enabled() {

@@ -14,6 +14,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"sync/atomic"
 
@@ -22,12 +23,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/revocation"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/connlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -109,27 +106,18 @@ var errRegistryNeedsPort = errors.New("node: AQUIFER_REGISTRY_URL cannot be used
 
 // Node is one Aquifer node. Its methods are safe for concurrent use.
 type Node struct {
-	cfg  Config
-	deps Deps
-	// followIP is egress.Config.LookupIP for all clients of the node.
-	followIP func(ctx context.Context, host string) ([]netip.Addr, error)
-
-	started  atomic.Bool
-	draining atomic.Bool
-	targets  atomic.Pointer[targets.Service] // nil until the queues exist
-	via      atomic.Pointer[routes.Service]  // nil until the API exists
-	embedded *embeddedHandler
-	ready    chan struct{} // closed when the node serves requests
-	addr     net.Addr      // set before ready is closed
-	routes   []mux.Route   // every route of the API port; set before ready is closed
-
-	viaRequests routes.Requests
-	ports       ports.Set
-	conns       *connlimit.Limiter              // nil without Deps.Descriptors
-	certificate atomic.Pointer[certificate]     // nil without TLS
-	tokens      atomic.Pointer[auth.Tokens]     // nil until the API exists
-	revocations atomic.Pointer[revocation.List] // nil without tokens
-	reloads     *reloads
+	// instance is always an *instance. With that type here, each package that imports this one would compile all generic code that the
+	// node's parts reach, which takes seconds.
+	instance interface {
+		run(ctx context.Context, ready func(net.Addr)) error
+		reload() error
+		routeAddr(route string) net.Addr
+		memoryLimit() int64
+	}
+	handler http.Handler
+	started atomic.Bool
+	ready   chan struct{} // closed when the node serves requests
+	addr    net.Addr      // set before ready is closed
 }
 
 // New returns a node that is not running yet. If cfg is invalid, the error is a *ConfigError that lists every problem.
@@ -144,13 +132,21 @@ func New(cfg Config, deps Deps) (*Node, error) {
 		return nil, err
 	}
 	deps.NoListener = deps.NoListener || cfg.stdioOnly()
-	n := &Node{cfg: cfg, deps: deps.withDefaults(), embedded: newEmbeddedHandler(), reloads: newReloads(), ready: make(chan struct{})}
-	if deps.Dial == nil || deps.LookupIP != nil { // a Dial alone may resolve names in its own way
-		n.followIP = n.deps.LookupIP
+	in := newInstance(newEnv(cfg, deps))
+	return &Node{instance: in, handler: in.embedded, ready: make(chan struct{})}, nil
+}
+
+// Run opens the ports and the store, recovers the work that the previous process left, and serves until ctx ends or the store
+// fails. It then shuts the node down. Reaching the shutdown timeout is not an error: unfinished work stays on disk for the
+// next start. A node runs only once, and a second call returns ErrStarted.
+func (n *Node) Run(ctx context.Context) error {
+	if !n.started.CompareAndSwap(false, true) {
+		return ErrStarted
 	}
-	n.conns = n.newConnLimiter()
-	n.ports.Listen, n.ports.Logger = n.listenForRoute, n.deps.Logger
-	return n, nil
+	return n.instance.run(ctx, func(addr net.Addr) {
+		n.addr = addr
+		close(n.ready)
+	})
 }
 
 // Ready returns a channel that is closed once the node serves requests. It stays open if Run fails to start the node.
@@ -165,3 +161,28 @@ func (n *Node) Addr() net.Addr {
 		return nil
 	}
 }
+
+// RouteAddr returns the address of the port that a route has opened for Route.Listen, or nil if there is none.
+func (n *Node) RouteAddr(route string) net.Addr { return n.instance.routeAddr(route) }
+
+// Handler returns the HTTP handler of the node's API, the same that the API port serves. It may be called before Run.
+//
+// A request that arrives before the node is ready waits for it. The shutdown waits for requests in progress, as it does for
+// those on the API port. Later requests get status 503, as do all requests if Run fails to start the node.
+func (n *Node) Handler() http.Handler { return n.handler }
+
+// Client returns a client that calls Handler in process, without a connection. The client needs no token, and may use the
+// operator's routes.
+func (n *Node) Client() *client.Client {
+	c, _ := client.New("http://localhost", client.InProcess(auth.Grant(n.Handler(), mux.Admin))) // New fails only for an invalid URL
+	return c
+}
+
+// Reload reads the YAML file with its API key files, the TLS certificate and the token files again and applies them to the running
+// node. Overrides and the limits learned from targets are kept. Each of the three is applied unless it is invalid, which is reported
+// as a *ConfigError that lists every problem. So is a YAML file that leaves a route that works without a working backend.
+// That check can take a few seconds. The node repeats it in the background, and applies the file once it passes.
+func (n *Node) Reload() error { return n.instance.reload() }
+
+// MemoryLimit returns the process memory, in bytes, above which the node rejects new jobs. Zero means no limit.
+func (n *Node) MemoryLimit() int64 { return n.instance.memoryLimit() }

@@ -8,13 +8,19 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/big"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
 const certificateExpiry = "aquifer_tls_certificate_expiry_timestamp_seconds"
@@ -134,4 +140,73 @@ func TestMetricsShowTheServedCertificateAndFailedReloads(t *testing.T) {
 	_ = reloadWith(t, n, config, "defaults: {rps: fast}")
 	_ = reloadWith(t, n, chain, chainUntil(t, 5000))
 	want(5000, 0, 1)
+}
+
+func TestReloadRouteReportsTheOutcome(t *testing.T) {
+	path := writeFile(t, "")
+	n := runWith(t, "CONFIG_PATH="+path)
+	write := func(text string) {
+		t.Helper()
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("defaults: {rps: 1}\nroutes: {first: {url: 'http://a.test', max_concurrent: 5}}")
+	got, err := n.Client().Reload(t.Context())
+	if err != nil || got.Node != instanceOf(n).cfg.NodeID || !slices.Equal(got.Sources, []string{"config"}) || len(got.Warnings) != 1 {
+		t.Errorf("got %+v, %v", got, err)
+	}
+	write("routes: {second: {url: 'http://a.test', rps: fast}}")
+	if _, err := n.Client().Reload(t.Context()); !fault.Is(err, fault.Mismatch) || !strings.Contains(err.Error(), "routes.second.rps") {
+		t.Errorf("got %v", err)
+	}
+	if routes := instanceOf(n).via.Load().Routes(); len(routes) != 1 || routes["first"] == nil {
+		t.Errorf("the routes are %v", routes)
+	}
+}
+
+func TestReloadRouteWithoutAFile(t *testing.T) {
+	if status, body := callWith(t, runWith(t), "", "POST /reload", ""); status != 422 || !strings.Contains(body, "--config") {
+		t.Errorf("got %d %s", status, body)
+	}
+}
+
+// certificatePEM returns a certificate with its key.
+func certificatePEM(t *testing.T, expires time.Time) []byte {
+	public, private, keyErr := ed25519.GenerateKey(rand.Reader)
+	template := &x509.Certificate{NotAfter: expires}
+	der, certErr := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	key, encodeErr := x509.MarshalPKCS8PrivateKey(private)
+	if err := errors.Join(keyErr, certErr, encodeErr); err != nil {
+		t.Fatal(err)
+	}
+	return append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+}
+
+func TestChangedCertificateNeedsNoReload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		path := filepath.Join(t.TempDir(), "node.pem")
+		n := newReloader(&env{deps: Deps{Logger: slog.New(slog.NewTextHandler(&log, nil))}}, nil)
+		n.cfg.TLS = TLSConfig{CertFile: path, KeyFile: path}
+		n.certificate.Store(new(certificate))
+		go n.watchCertificate(t.Context())
+		replace := func(contents []byte, want time.Time) {
+			if err := os.WriteFile(path, contents, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			synctest.Wait()
+			if got := n.certificate.Load().expires; !got.Equal(want) {
+				t.Errorf("the certificate expires at %v, want %v", got, want)
+			}
+		}
+		first, second := time.Now().Add(time.Hour), time.Now().Add(2*time.Hour)
+		replace(certificatePEM(t, first), first)
+		replace(nil, first)
+		replace(certificatePEM(t, second), second)
+		if text := log.String(); strings.Count(text, "loaded the") != 2 || strings.Count(text, "ERROR") != 1 {
+			t.Error(text)
+		}
+	})
 }

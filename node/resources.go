@@ -6,8 +6,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/connlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/sendlimit"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -43,109 +45,111 @@ const (
 	minDescriptors = 4096
 )
 
-// MemoryLimit returns the process memory, in bytes, above which the node rejects new jobs. Zero means no limit.
-func (n *Node) MemoryLimit() int64 {
-	if n.cfg.MemoryLimitMB == Auto {
+func (e *env) memoryLimit() int64 {
+	if e.cfg.MemoryLimitMB == Auto {
 		return admit.AutoMemory(admit.MachineMemory(os.DirFS("/")))
 	}
-	return int64(n.cfg.MemoryLimitMB) * admit.MB
+	return int64(e.cfg.MemoryLimitMB) * admit.MB
 }
 
-func (n *Node) warnIfLowMemory() {
-	if limit := n.MemoryLimit(); limit > 0 && limit < minMemory {
-		n.deps.Logger.Warn("the memory limit is so low that even an idle node may reject new jobs",
+func (e *env) warnIfLowMemory() {
+	if limit := e.memoryLimit(); limit > 0 && limit < minMemory {
+		e.deps.Logger.Warn("the memory limit is so low that even an idle node may reject new jobs",
 			"limit_mb", limit/admit.MB, "recommended_mb", minMemory/admit.MB)
 	}
 }
 
 // cacheBytes returns the size of the store's cache.
-func (n *Node) cacheBytes() int64 {
-	size := int64(n.cfg.Pebble.CacheMB) * admit.MB
-	if limit := n.MemoryLimit(); limit > 0 {
+func (e *env) cacheBytes() int64 {
+	size := int64(e.cfg.Pebble.CacheMB) * admit.MB
+	if limit := e.memoryLimit(); limit > 0 {
 		return min(size, limit/cacheMemoryDivisor)
 	}
 	return size
 }
 
 // newMemoryBudget returns the budget for the large bodies of one queue kind.
-func (n *Node) newMemoryBudget(kind job.Line, divisor int64) *dispatch.Room {
+func (e *env) newMemoryBudget(kind job.Line, divisor int64) *dispatch.Room {
 	labels := prometheus.Labels{"line": kind.String()}
-	return dispatch.NewRoom(n.MemoryLimit()/divisor, prometheus.WrapRegistererWith(labels, n.deps.Registry))
+	return dispatch.NewRoom(e.memoryLimit()/divisor, prometheus.WrapRegistererWith(labels, e.deps.Registry))
 }
 
 // dbLimit returns the store size above which the node rejects new jobs, in the form of admit.Limits.
-func (n *Node) dbLimit() int64 {
-	if n.cfg.DBMaxBytes == Auto {
+func (e *env) dbLimit() int64 {
+	if e.cfg.DBMaxBytes == Auto {
 		return admit.Auto
 	}
-	return int64(n.cfg.DBMaxBytes)
+	return int64(e.cfg.DBMaxBytes)
 }
 
 // diskSpace returns the free and the total bytes of the volume that holds DB_PATH.
-func (n *Node) diskSpace() (free, total int64, err error) {
-	u, err := n.deps.FS.GetDiskUsage(n.cfg.DBPath)
+func (e *env) diskSpace() (free, total int64, err error) {
+	u, err := e.deps.FS.GetDiskUsage(e.cfg.DBPath)
 	return int64(u.AvailBytes), int64(u.TotalBytes), err
 }
 
-// full reports whether the node rejects all new work for lack of memory or disk space, or because its disk has stalled.
-func (p *parts) full() bool {
-	return storeFull(p.local) || p.gate.CheckDisk() != nil || p.gate.CheckMemory() != nil
-}
-
 // idleConns returns how many idle connections a pool may keep. Zero selects the pool's default.
-func (n *Node) idleConns() int {
-	if n.deps.Descriptors == 0 {
+func (e *env) idleConns() int {
+	if e.deps.Descriptors == 0 {
 		return 0
 	}
-	return int(max(1, min(n.deps.Descriptors/idleConnsDivisor, math.MaxInt32)))
+	return int(max(1, min(e.deps.Descriptors/idleConnsDivisor, math.MaxInt32)))
 }
 
 // storeFiles returns how many files the store may keep open. Zero selects its default.
-func (n *Node) storeFiles() int {
+func (e *env) storeFiles() int {
 	const pebbleDefault = 1000
-	return int(min(n.deps.Descriptors/storeFilesDivisor, pebbleDefault))
+	return int(min(e.deps.Descriptors/storeFilesDivisor, pebbleDefault))
 }
 
 // newConnLimiter returns nil if the limit on open files is unknown.
-func (n *Node) newConnLimiter() *connlimit.Limiter {
-	if n.deps.Descriptors == 0 {
+func (e *env) newConnLimiter() *connlimit.Limiter {
+	if e.deps.Descriptors == 0 {
 		return nil
 	}
-	all := int64(min(n.deps.Descriptors, math.MaxInt32))
-	return connlimit.New(all-min(baseReserve+all/4, maxReserve), n.deps.Logger)
+	all := int64(min(e.deps.Descriptors, math.MaxInt32))
+	return connlimit.New(all-min(baseReserve+all/4, maxReserve), e.deps.Logger)
 }
 
 // newSendLimiter returns nil if the limit on open files is unknown.
-func (n *Node) newSendLimiter(p *parts) *sendlimit.Limiter {
-	if n.deps.Descriptors == 0 {
+func (e *env) newSendLimiter(client *egress.Client) *sendlimit.Limiter {
+	if e.deps.Descriptors == 0 {
 		return nil
 	}
-	all := int(min(n.deps.Descriptors, math.MaxInt32))
+	all := int(min(e.deps.Descriptors, math.MaxInt32))
 	return &sendlimit.Limiter{
-		Budget: all - min(baseSendReserve+all/8, maxSendReserve, all/2), Logger: n.deps.Logger,
-		Conns: func() int { return n.conns.Conns() + p.egress.Conns() }, CloseIdle: p.egress.CloseIdleHTTP2,
+		Budget: all - min(baseSendReserve+all/8, maxSendReserve, all/2), Logger: e.deps.Logger,
+		Conns: func() int { return e.conns.Conns() + client.Conns() }, CloseIdle: client.CloseIdleHTTP2,
 	}
 }
 
 // portSockets returns how many WebSockets and standing streams fit the descriptors and half of the memory. It returns 0 if the
 // operator has set a limit.
-func (n *Node) portSockets() int {
-	if n.cfg.hasSocketLimit() {
+func (e *env) portSockets() int {
+	if e.cfg.hasSocketLimit() {
 		return 0
 	}
 	limit := int64(math.MaxInt32)
-	if memory := n.MemoryLimit(); memory > 0 {
-		limit = max(memory/2/socketBytes, int64(n.cfg.WebSocket.MaxClientConnections))
+	if memory := e.memoryLimit(); memory > 0 {
+		limit = max(memory/2/socketBytes, int64(e.cfg.WebSocket.MaxClientConnections))
 	}
-	if n.conns != nil {
-		limit = min(limit, n.conns.MaxSockets())
+	if e.conns != nil {
+		limit = min(limit, e.conns.MaxSockets())
 	}
 	return int(limit)
 }
 
-func (n *Node) warnIfFewDescriptors() {
-	if limit := n.deps.Descriptors; limit > 0 && limit < minDescriptors {
-		n.deps.Logger.Warn("the limit on open files is low; raise it (ulimit -n), or clients will wait under load",
+func (e *env) warnIfFewDescriptors() {
+	if limit := e.deps.Descriptors; limit > 0 && limit < minDescriptors {
+		e.deps.Logger.Warn("the limit on open files is low; raise it (ulimit -n), or clients will wait under load",
 			"limit", limit, "recommended", minDescriptors)
 	}
+}
+
+// routeSocketMemory charges the buffers of routes' WebSockets to the budget for bodies. It is nil without a memory limit.
+func (e *env) routeSocketMemory(gate *admit.Gate) *httpcopy.SocketMemory {
+	if e.memoryLimit() == 0 {
+		return nil
+	}
+	return &httpcopy.SocketMemory{Budget: gate}
 }

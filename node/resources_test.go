@@ -24,8 +24,8 @@ func TestLowMemoryLimitShrinksTheCacheAndWarns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.warnIfLowMemory()
-		if cache, warns := n.cacheBytes()/admit.MB, strings.Contains(log.String(), "memory limit"); cache != want.cache || warns != want.warns {
+		instanceOf(n).warnIfLowMemory()
+		if cache, warns := instanceOf(n).cacheBytes()/admit.MB, strings.Contains(log.String(), "memory limit"); cache != want.cache || warns != want.warns {
 			t.Errorf("limit %d: %d MB of cache, log %q", limit, cache, log.String())
 		}
 	}
@@ -45,9 +45,9 @@ func TestDescriptorLimitCapsIdleConnections(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.warnIfFewDescriptors()
-		if warns := strings.Contains(log.String(), "ulimit"); warns != test.warns || n.idleConns() != test.idle {
-			t.Errorf("limit %d: %d idle connections, log %q", test.limit, n.idleConns(), log.String())
+		instanceOf(n).warnIfFewDescriptors()
+		if warns := strings.Contains(log.String(), "ulimit"); warns != test.warns || instanceOf(n).idleConns() != test.idle {
+			t.Errorf("limit %d: %d idle connections, log %q", test.limit, instanceOf(n).idleConns(), log.String())
 		}
 	}
 }

@@ -2,8 +2,10 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,6 +19,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/mcp"
 )
+
+func instanceOf(n *Node) *instance { return n.instance.(*instance) }
 
 // nodeWithAllRoutes runs a node with tokens and with the features that add routes.
 func nodeWithAllRoutes(t *testing.T) *Node {
@@ -55,7 +59,7 @@ func TestOnlyListedRoutesAreOpen(t *testing.T) {
 		"GET /.well-known/l8", "POST /l8/challenge", "GET /l8-spec",
 		"GET /.well-known/agent-card.json",
 	}
-	for _, rt := range nodeWithAllRoutes(t).routes {
+	for _, rt := range instanceOf(nodeWithAllRoutes(t)).routes {
 		if listed := slices.Contains(open, rt.Pattern); listed != (rt.Access == mux.Open) {
 			t.Errorf("%s has the access %s; listed as open: %v", rt.Pattern, rt.Access, listed)
 		}
@@ -88,7 +92,7 @@ func TestEveryRouteChecksTokens(t *testing.T) {
 		mux.Open: {0, 0, 0, 0}, mux.API: {401, 401, 0, 0}, mux.Admin: {401, 401, 403, 0}, mux.Peer: {401, 401, 403, 403},
 	}
 	access := make(map[string]mux.Access)
-	for _, rt := range n.routes {
+	for _, rt := range instanceOf(n).routes {
 		if rt.AdminIf != nil { // the request has no query, so it covers all users
 			rt.Access = mux.Admin
 		}
@@ -113,5 +117,77 @@ func TestEveryRouteChecksTokens(t *testing.T) {
 func TestInProcessClientNeedsNoToken(t *testing.T) {
 	for _, err := range nodeWithAllRoutes(t).Client().List(t.Context(), client.Query{}) {
 		t.Errorf("listing the jobs of all users: %v", err)
+	}
+}
+
+// security is an OpenAPI list of alternatives. Each maps a scheme to its roles.
+type security []map[string][]string
+
+// The document that a node serves has exactly the node's client-facing routes, each with the security of its access.
+func TestOpenAPIMatchesRoutes(t *testing.T) {
+	n := nodeWithAllRoutes(t)
+	w := httptest.NewRecorder()
+	n.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/openapi.json", http.NoBody))
+	var doc struct {
+		Security security
+		Paths    map[string]map[string]json.RawMessage
+	}
+	if err := json.Unmarshal(w.Body.Bytes(), &doc); err != nil || w.Code != http.StatusOK || w.Header().Get("Content-Type") != "application/json" {
+		t.Fatalf("status %d, headers %v, error %v", w.Code, w.Header(), err)
+	}
+	described := make(map[string]security)
+	for path, item := range doc.Paths {
+		for key, value := range item {
+			if key == "parameters" || key == "summary" || key == "description" {
+				continue
+			}
+			var op struct{ Security security }
+			if err := json.Unmarshal(value, &op); err != nil {
+				t.Fatal(err)
+			}
+			if op.Security == nil {
+				op.Security = doc.Security
+			}
+			described[strings.ToUpper(key)+" "+path] = op.Security
+		}
+	}
+	for _, rt := range instanceOf(n).routes {
+		if rt.Access == mux.Peer || rt.Pattern == "/v1/" { // the latter only explains a wrong base URL
+			continue
+		}
+		for _, operation := range operationsOf(rt) {
+			if got, ok := described[operation]; !ok {
+				t.Errorf("%s is missing from node/internal/httpapi/openapi/spec", operation)
+			} else if want := securityOf(rt); !reflect.DeepEqual(got, want) {
+				t.Errorf("%s has the security %v, want %v", operation, got, want)
+			}
+			delete(described, operation)
+		}
+	}
+	for operation := range described {
+		t.Errorf("the document describes %s, which is not a route", operation)
+	}
+}
+
+// operationsOf returns the method and the OpenAPI path of each operation that describes a route.
+func operationsOf(rt mux.Route) (operations []string) {
+	if rt.Pattern != "/via/" {
+		return []string{strings.TrimSuffix(rt.Pattern, "{$}")}
+	}
+	for method := range strings.FieldsSeq("GET POST PUT PATCH DELETE") {
+		operations = append(operations, method+" /via/{name}/{path}")
+	}
+	return operations
+}
+
+func securityOf(rt mux.Route) security {
+	role := []string{rt.Access.String()}
+	switch {
+	case rt.Access == mux.Open:
+		return security{}
+	case rt.BackendAuth && !rt.MarkAdmin:
+		return security{{"headerToken": role}}
+	default:
+		return security{{"bearerToken": role}, {"headerToken": role}}
 	}
 }

@@ -3,27 +3,44 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
-	"net/http"
 	"slices"
-	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/aquifer-fleet/aquifer/cluster/gossip"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
-	"github.com/aquifer-fleet/aquifer/registry"
+	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
-// Run opens the ports and the store, recovers the work that the previous process left, and serves until ctx ends or the store
-// fails. It then shuts the node down. Reaching the shutdown timeout is not an error: unfinished work stays on disk for the
-// next start. A node runs only once, and a second call returns ErrStarted.
-func (n *Node) Run(ctx context.Context) error {
-	if !n.started.CompareAndSwap(false, true) {
-		return ErrStarted
+// instance implements Node. It holds what exists before Run.
+type instance struct {
+	*env
+	reloads  *reloader
+	embedded *lifecycle.Handler
+	ports    ports.Set
+	addr     net.Addr    // of the API port; set before the node is ready
+	routes   []mux.Route // every route of the API port; likewise
+}
+
+func newInstance(e *env) *instance {
+	n := &instance{env: e, embedded: lifecycle.NewHandler()}
+	n.reloads = newReloader(e, &n.ports)
+	n.ports.Listen, n.ports.Logger = n.listenForRoute, e.deps.Logger
+	return n
+}
+
+func (n *instance) routeAddr(route string) net.Addr { return n.ports.Addr(route) }
+
+func (n *instance) reload() error {
+	_, _, err := n.reloads.reload(reloadOptions{keepChecking: true})
+	if differing, _ := n.reloads.compareMembers(context.Background()); len(differing) > 0 {
+		n.deps.Logger.Warn("the configuration differs from that of other members", "members", differing)
 	}
-	defer n.embedded.close()
+	return err
+}
+
+// run implements Node.Run. It calls ready once the node serves requests.
+func (n *instance) run(ctx context.Context, ready func(net.Addr)) error {
+	defer n.embedded.Close()
 	l, err := n.listen(ctx)
 	if err != nil {
 		return err
@@ -32,196 +49,63 @@ func (n *Node) Run(ctx context.Context) error {
 	if err := n.ports.Update(n.cfg.viaRoutes()); err != nil {
 		return errors.Join(err, l.close())
 	}
-	p, err := n.prepare(ctx, l.port)
+	p, err := n.assemble(ctx, l.port)
 	if err != nil {
 		return errors.Join(err, l.close())
 	}
+	n.routes = p.api.routes
 	address := "in process"
 	if l.api != nil {
 		n.addr = l.api.Addr()
 		address = n.addr.String()
 	}
 	n.warnIfExposed()
-	limits := p.gate.View()
+	limits := p.storage.gate.View()
 	n.deps.Logger.Info("resource limits", "memory_limit_mb", limits.MemoryLimitMB, "db_max_bytes", limits.DBMaxBytes, "max_body_bytes", limits.MaxBodyBytes)
 	n.cfg.file().LogRoutes(n.deps.Logger)
 	n.deps.Logger.Info("serving", slices.Concat([]any{"address", address, "node_id", n.cfg.NodeID}, n.cfg.Cluster.logAttrs(), n.urlAttrs())...)
 
-	inProcess := p.server.Handler // its requests have no connection, even if their context is that of a client
-	n.conns.Watch(p.server)
-	t := start(p, l)
-	n.ports.Serve(p.server)
-	n.embedded.set(inProcess)
-	close(n.ready)
-	for _, f := range p.features {
-		if f.serving != nil {
-			f.serving()
+	inProcess := p.api.server.Handler // its requests have no connection, even if their context is that of a client
+	n.conns.Watch(p.api.server)
+	life := n.lifecycleOf(p)
+	failed := life.Start(l.api, l.debug)
+	n.ports.Serve(p.api.server)
+	n.embedded.Set(inProcess)
+	ready(n.addr)
+	for _, f := range n.features {
+		if f.Serving != nil {
+			f.Serving()
 		}
 	}
 	select {
 	case <-ctx.Done():
-	case <-t.failed:
-	case <-p.adapterEnded:
-	case <-p.superseded.Done():
-		n.retire(ctx, p, t)
-		return n.shutdown(p, t, 0)
-	case <-storeFailed(p.local):
+	case <-failed:
+	case <-p.api.adapterEnded:
+	case <-p.storage.superseded.Done():
+		life.Retire(ctx)
+		return life.Shutdown(0)
+	case <-storeFailed(p.storage.local):
 		// No result can be recorded, so there is no point in waiting for work. The supervisor restarts the process, and the
 		// store then reopens with everything that was acknowledged.
-		return n.shutdown(p, t, 0)
+		return life.Shutdown(0)
 	}
-	return n.shutdown(p, t, n.cfg.ShutdownTimeout())
+	return life.Shutdown(n.cfg.ShutdownTimeout())
 }
 
-// prepare assembles the parts and recovers the stored work.
-func (n *Node) prepare(ctx context.Context, port string) (*parts, error) {
-	restarts := n.newDowntime()
-	p, err := n.assemble(ctx, port)
-	if err != nil {
-		return nil, err
-	}
-	p.register(restarts)
-	found, err := recovery.Run(ctx, recovery.Config{
-		Store: p.store, Jobs: p.jobs, Webhooks: p.webhooks, FailedTTL: n.cfg.FailedTTL(), Tracer: p.completion.Tracer,
-		Finished: p.completion.Finished,
-	})
-	if err == nil {
-		err = p.recoverOrderKeys(ctx)
-	}
-	if err != nil {
-		return nil, errors.Join(err, n.close(p))
-	}
-	if found.Delayed > 0 {
-		p.delayed.Add(int64(found.Delayed))
-	}
-	n.deps.Logger.Info("recovered jobs", "interrupted", found.Interrupted, "queued", found.Jobs,
-		"deliveries", found.Webhooks, "retries", found.Retries, "delayed", found.Delayed)
-	return p, nil
-}
+func (n *instance) lifecycleOf(p *parts) *lifecycle.Node {
+	return &lifecycle.Node{
+		Features: n.features, Draining: &n.draining, Logger: n.deps.Logger,
+		Timeout: n.cfg.ShutdownTimeout(), TimeoutSet: n.cfg.hasShutdownTimeout(),
+		Quiesce: n.cfg.ShutdownQuiesce(), SocketGrace: seconds(n.cfg.WebSocket.DrainGraceSeconds),
 
-// listeners holds the node's open ports.
-type listeners struct {
-	api   net.Listener // nil with Deps.NoListener
-	debug net.Listener // nil without AQUIFER_DEBUG_ADDR
-	port  string       // the API port to advertise; empty without a registry
-}
+		Jobs: p.jobs.queue, Webhooks: p.jobs.webhooks, Worker: p.jobs.runner.Worker, Completion: p.jobs.completion, Canceller: p.jobs.canceller,
+		Hub: p.jobs.hub, AbortAttempts: p.transport.abortAttempts, AbortDeliveries: p.transport.abortDeliveries,
+		Unfinished: func() int { return p.jobs.backlog() + p.peers.heldJobs() },
+		Close:      func() error { return n.close(p) },
 
-// listen opens the ports. It runs first because opening the store modifies it, and a node that cannot serve must leave the
-// store untouched. A client that connects early waits until the node serves.
-func (n *Node) listen(ctx context.Context) (l listeners, err error) {
-	if !n.deps.NoListener {
-		if err := n.loadCertificate(); err != nil {
-			return l, err
-		}
-		if l.api, err = n.deps.Listen(ctx, "tcp", n.cfg.Listen); err != nil {
-			return l, fmt.Errorf("AQUIFER_LISTEN or PORT is %s: %w", n.cfg.Listen, err)
-		}
-		l.api = n.secure(n.conns.APIListener(l.api))
-	}
-	if err := n.checkGossipPort(); err != nil {
-		return l, errors.Join(err, l.close())
-	}
-	if n.cfg.Registry.URL != "" {
-		if l.port, err = registry.AdvertisedPort(l.api.Addr()); err != nil {
-			return l, errors.Join(err, l.close())
-		}
-	}
-	if n.cfg.DebugAddr == "" {
-		return l, nil
-	}
-	debug, err := n.deps.Listen(ctx, "tcp", n.cfg.DebugAddr)
-	if err != nil {
-		return l, errors.Join(fmt.Errorf("AQUIFER_DEBUG_ADDR is %s: %w", n.cfg.DebugAddr, err), l.close())
-	}
-	l.debug = debug
-	return l, nil
-}
+		Server: p.api.server, Embedded: n.embedded, Ports: &n.ports, Routes: n.via.Load(), Calls: &p.calls,
 
-// checkGossipPort fails early if the gossip port is unavailable. The provider opens that port only after the store is open.
-func (n *Node) checkGossipPort() error {
-	c := n.cfg.Cluster
-	if !c.Enabled || c.Provider != providerGossip {
-		return nil
+		Cluster: p.peers.cluster, Membership: &p.peers.membership, Handoff: p.peers.handoff, Holds: p.jobs.holds,
+		Replicator: p.storage.replicator, Superseded: p.storage.superseded, ShareUserLoads: p.limits.shareUserLoads,
 	}
-	if err := gossip.Try(n.deps.Gossip, c.GossipBind); err != nil {
-		return fmt.Errorf("AQUIFER_CLUSTER_GOSSIP_BIND is %s: %w", c.GossipBind, err)
-	}
-	return nil
-}
-
-// close closes the listeners after a failed start. Otherwise the servers close them.
-func (l listeners) close() (err error) {
-	for _, listener := range []net.Listener{l.api, l.debug} {
-		if listener != nil {
-			err = errors.Join(err, listener.Close())
-		}
-	}
-	return err
-}
-
-// tasks holds the goroutines of a running node.
-type tasks struct {
-	// queues runs the two queues. After stopQueues they start no more attempts, and return when those in flight have ended.
-	queues     *errgroup.Group
-	stopQueues context.CancelFunc
-	// webhooksStopped is set when the webhook queue has returned.
-	webhooksStopped atomic.Bool
-	// background runs the servers and everything else. stopBackground stops all of that but the servers.
-	background     *errgroup.Group
-	stopBackground context.CancelFunc
-	// failed is closed when a background task returns an error.
-	failed <-chan struct{}
-	debug  *http.Server // nil without a debug port
-}
-
-// start starts all goroutines. They do not use the context of Run, because the shutdown stops them in a fixed order.
-func start(p *parts, l listeners) *tasks {
-	for _, f := range p.features {
-		if f.start != nil {
-			f.start()
-		}
-	}
-	group, failed := errgroup.WithContext(context.Background())
-	t := &tasks{background: group, failed: failed.Done(), queues: new(errgroup.Group)}
-	var queueCtx, ctx context.Context
-	queueCtx, t.stopQueues = context.WithCancel(context.Background())
-	ctx, t.stopBackground = context.WithCancel(context.Background())
-
-	t.queues.Go(func() error { return p.jobs.Run(queueCtx) })
-	t.queues.Go(func() error {
-		defer t.webhooksStopped.Store(true)
-		return p.webhooks.Run(queueCtx)
-	})
-	group.Go(func() error { return p.scheduler.Run(ctx) })
-	group.Go(func() error { return p.gate.Run(ctx) })
-	group.Go(func() error { return p.targets.Run(ctx) })
-	for _, f := range p.features {
-		if f.run != nil {
-			group.Go(func() error { return f.run(ctx) })
-		}
-	}
-	<-p.jobs.Started() // otherwise /ready could return 200 while /proxy still falls back to the queue
-	if l.api != nil {
-		group.Go(func() error { return serve(p.server, l.api) })
-	}
-	if l.debug != nil {
-		t.debug = newDebugServer()
-		group.Go(func() error { return serve(t.debug, l.debug) })
-	}
-	return t
-}
-
-// serve runs a server. It returns nil once the server has been shut down.
-func serve(server *http.Server, l net.Listener) error {
-	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("serve: %w", err)
-	}
-	return nil
-}
-
-func (t *tasks) closeDebug() error {
-	if t.debug == nil {
-		return nil
-	}
-	return t.debug.Close()
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"path/filepath"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -15,6 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/pebblestore"
 	"github.com/aquifer-fleet/aquifer/node/store/sqlitestore"
+	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
 // StoreOptions is the argument of Deps.OpenStore.
@@ -31,82 +31,56 @@ type StoreOptions struct {
 }
 
 // openStore opens the store of Deps.OpenStore, or else the built-in store at DB_PATH.
-func (n *Node) openStore(ctx context.Context) (store.Store, error) {
-	if n.deps.OpenStore != nil {
-		s, err := n.deps.OpenStore(ctx, StoreOptions{
-			Path: n.cfg.DBPath, Ledger: n.cfg.Drain.Enabled, FailedTTL: n.cfg.FailedTTL(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
+func (e *env) openStore(ctx context.Context) (store.Store, error) {
+	if e.deps.OpenStore != nil {
+		s, err := e.deps.OpenStore(ctx, StoreOptions{
+			Path: e.cfg.DBPath, Ledger: e.cfg.Drain.Enabled, FailedTTL: e.cfg.FailedTTL(), Logger: e.deps.Logger, Registerer: e.deps.Registry,
 		})
 		if err != nil {
 			return nil, fmt.Errorf("open store: %w", err)
 		}
 		return s, nil
 	}
-	if n.usesSQLite() {
-		return n.openSQLite(ctx)
+	if e.usesSQLite() {
+		return e.openSQLite(ctx)
 	}
-	c := n.cfg.Pebble
+	c := e.cfg.Pebble
 	s, err := pebblestore.Open(ctx, pebblestore.Options{
-		Dir: n.cfg.DBPath, Ledger: n.cfg.Drain.Enabled, FS: n.deps.FS, FlushInterval: c.FlushInterval(), SyncInterval: c.WALSyncInterval(),
-		CacheBytes: n.cacheBytes(), MaxBytes: n.dbLimit(), MaxOpenFiles: n.storeFiles(), FailedTTL: n.cfg.FailedTTL(),
-		Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		Dir: e.cfg.DBPath, Ledger: e.cfg.Drain.Enabled, FS: e.deps.FS, FlushInterval: c.FlushInterval(), SyncInterval: c.WALSyncInterval(),
+		CacheBytes: e.cacheBytes(), MaxBytes: e.dbLimit(), MaxOpenFiles: e.storeFiles(), FailedTTL: e.cfg.FailedTTL(),
+		Logger: e.deps.Logger, Registerer: e.deps.Registry,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("DB_PATH: %w", err)
 	}
 	return s, nil
-}
-
-// usesSQLite reports whether the store is a SQLite file. An existing file at DB_PATH selects SQLite whatever the setting says,
-// because a Pebble store is a directory.
-func (n *Node) usesSQLite() bool {
-	if n.deps.OpenStore != nil {
-		return false
-	}
-	info, err := n.deps.FS.Stat(n.cfg.DBPath)
-	return n.cfg.StoreBackend == "sqlite" || err == nil && info.Mode().IsRegular()
 }
 
 var errSQLiteNeedsDisk = errors.New("the SQLite store uses the operating system's files and cannot be combined with Deps.FS")
 
-func (n *Node) openSQLite(ctx context.Context) (store.Store, error) {
-	if n.deps.FS != vfs.Default {
-		return nil, fmt.Errorf("DB_PATH is %s: %w", n.cfg.DBPath, errSQLiteNeedsDisk)
+func (e *env) openSQLite(ctx context.Context) (store.Store, error) {
+	if e.deps.FS != vfs.Default {
+		return nil, fmt.Errorf("DB_PATH is %s: %w", e.cfg.DBPath, errSQLiteNeedsDisk)
 	}
 	s, err := sqlitestore.Open(ctx, sqlitestore.Options{
-		Path: n.cfg.DBPath, Ledger: n.cfg.Drain.Enabled, FlushInterval: n.cfg.Pebble.FlushInterval(), CacheBytes: n.cacheBytes(),
-		FailedTTL: n.cfg.FailedTTL(), Logger: n.deps.Logger, Registerer: n.deps.Registry,
+		Path: e.cfg.DBPath, Ledger: e.cfg.Drain.Enabled, FlushInterval: e.cfg.Pebble.FlushInterval(), CacheBytes: e.cacheBytes(),
+		FailedTTL: e.cfg.FailedTTL(), Logger: e.deps.Logger, Registerer: e.deps.Registry,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("DB_PATH: %w", err)
 	}
-	n.deps.Logger.Info("using the SQLite store", "path", n.cfg.DBPath)
+	e.deps.Logger.Info("using the SQLite store", "path", e.cfg.DBPath)
 	return s, nil
 }
 
-// dataPath returns the path of other data on the store's volume: inside a store's directory, or beside a SQLite file.
-func (n *Node) dataPath(name string) string {
-	if n.usesSQLite() {
-		return n.cfg.DBPath + "-" + name
-	}
-	return n.deps.FS.PathJoin(n.cfg.DBPath, name)
-}
-
-// tempDir returns the directory for tempfile.Create. It is on the store's volume, unless the store does not use real files.
-func (n *Node) tempDir() string {
-	if n.deps.OpenStore != nil || n.deps.FS != vfs.Default {
-		return ""
-	}
-	return filepath.Dir(n.dataPath("temp"))
-}
-
-func (n *Node) closeStore(s store.Store) error {
+func (e *env) closeStore(s store.Store) error {
 	switch err := s.Close(); {
 	case err == nil:
 		return nil
-	case n.deps.OpenStore != nil:
+	case e.deps.OpenStore != nil:
 		return fmt.Errorf("close store: %w", err)
 	default:
-		return fmt.Errorf("DB_PATH is %s: %w", n.cfg.DBPath, err)
+		return fmt.Errorf("DB_PATH is %s: %w", e.cfg.DBPath, err)
 	}
 }
 
@@ -132,4 +106,18 @@ func storeIdentity(ctx context.Context, s store.Store) (uint64, error) {
 		return s.Identity(ctx)
 	}
 	return rand.Uint64(), nil
+}
+
+var errNoPins = errors.New("regions are configured, but the store from Deps.OpenStore does not implement redirect.Pins")
+
+// pinsOf returns the part of s that records which region has the job of an idempotency key.
+func pinsOf(s store.Store) (redirect.Pins, error) {
+	switch s := s.(type) {
+	case *pebblestore.Store:
+		return pebblestore.NewPins(s), nil
+	case redirect.Pins:
+		return s, nil
+	default:
+		return nil, errNoPins
+	}
 }

@@ -27,7 +27,8 @@ const module = "github.com/aquifer-fleet/aquifer/"
 
 // subjects lists the folders of node/internal. Among them, a package may import its own folder and those before it.
 var subjects = []string{
-	"transport", "limits", "telemetry", "web", "models", "jobs", "routes", "pool", "batches", "peers", "httpapi", "settings", "systemtest",
+	"transport", "limits", "telemetry", "web", "models", "jobs", "routes", "pool", "batches", "peers", "httpapi", "settings",
+	"lifecycle", "systemtest",
 }
 
 // subjectOf returns the folder of node/internal that has the package, or "" if the package is elsewhere.

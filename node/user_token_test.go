@@ -84,7 +84,7 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 		"POST /mcp":                 {"POST /mcp", mcpCall("aquifer_cancel_job", `{"job_id": "`+id+`"}`), 200, "job not found"},
 		"POST /{$}":                 {"POST /", a2aCall("CancelTask", `{"tenant": "bob", "id": "`+id+`"}`), 200, "has no task"},
 	}
-	for _, rt := range n.routes {
+	for _, rt := range instanceOf(n).routes {
 		a, listed := attempts[rt.Pattern]
 		delete(attempts, rt.Pattern)
 		switch {

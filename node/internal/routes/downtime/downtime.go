@@ -5,8 +5,14 @@
 package downtime
 
 import (
+	"encoding/json"
+	"errors"
 	"slices"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/aquifer-fleet/aquifer/internal/private"
 )
 
 const (
@@ -41,4 +47,24 @@ func (h *History) Predict() time.Duration {
 		return 0
 	}
 	return min(slices.Max(h.Restarts)*3/2, longest)
+}
+
+// Read returns the History in a file.
+func Read(fs vfs.FS, path string) (h History, err error) {
+	f, err := fs.Open(path)
+	if err != nil {
+		return h, err
+	}
+	defer f.Close()
+	err = json.NewDecoder(f).Decode(&h)
+	return h, err
+}
+
+// Write stores h without a sync, because a node that cannot read it assumes a slow restart.
+func (h *History) Write(fs vfs.FS, path string) error {
+	f, err := private.FS(fs).Create(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	return errors.Join(json.NewEncoder(f).Encode(h), f.Close())
 }

@@ -3,8 +3,10 @@ package diagnosis
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/didyoumean"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
@@ -182,4 +184,16 @@ func (d *diagnosis) compareRegions() {
 				part, list(differing), d.Self.Region)
 		}
 	}
+}
+
+// CountLostRegions counts the regions that have fallen silent without a planned stop or a drain.
+func CountLostRegions(regions []redirect.RegionStatus, entries []census.Entry) (count float64) {
+	for _, r := range regions {
+		last, known := census.LastOf(entries, r.Name)
+		expected := r.State == redirect.Down || r.State == redirect.Asleep && known
+		if expected && !last.Leaving && !last.Fresh(time.Now()) {
+			count++
+		}
+	}
+	return count
 }

@@ -1,0 +1,141 @@
+// Package lifecycle starts the goroutines of an assembled node, and stops them in an order that loses no work.
+package lifecycle
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/pprof"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/node/events"
+	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/cancellation"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
+	"github.com/aquifer-fleet/aquifer/node/queue"
+	"github.com/aquifer-fleet/aquifer/node/worker"
+)
+
+// Node holds the parts of a node that must start and stop in order. One goroutine calls its methods.
+type Node struct {
+	Features Features
+	Draining *atomic.Bool
+	Logger   *slog.Logger
+	// Timeout is the length of a shutdown. The calls of routes may exceed it unless TimeoutSet is true.
+	Timeout    time.Duration
+	TimeoutSet bool
+	// Quiesce is the time for load balancers to notice a shutdown, and SocketGrace the time for WebSockets to end.
+	Quiesce, SocketGrace time.Duration
+
+	Jobs, Webhooks *queue.Queue
+	Worker         *worker.Worker
+	Completion     *worker.Ending
+	Canceller      *cancellation.Canceller
+	Hub            *events.Hub
+	// AbortAttempts cuts all requests to targets and receivers, and AbortDeliveries only the latter.
+	AbortAttempts, AbortDeliveries context.CancelFunc
+	// Unfinished counts the jobs and webhooks on the disk. Close closes the store and all else that is open.
+	Unfinished func() int
+	Close      func() error
+
+	Server   *http.Server
+	Embedded *Handler
+	Ports    *ports.Set
+	Routes   *routes.Service
+	Calls    *Calls
+
+	Cluster        *membership.Cluster     // nil without a cluster
+	Membership     *sync.WaitGroup         // done once the node has left its cluster
+	Handoff        *membership.Handoff     // nil without handoff
+	Holds          *handoff.Holds          // likewise
+	Replicator     *replication.Replicator // nil without replication
+	Superseded     context.Context         // ends when another process has started with this node's ID
+	ShareUserLoads func(deadline time.Time)
+
+	tasks
+	drained bool // the features' Drain hooks have been called
+}
+
+// tasks holds the goroutines of a running node.
+type tasks struct {
+	// queues runs the two queues. After stopQueues they start no more attempts, and return when those in flight have ended.
+	queues     *errgroup.Group
+	stopQueues context.CancelFunc
+	// webhooksStopped is set when the webhook queue has returned.
+	webhooksStopped atomic.Bool
+	// background runs the servers and everything else. stopBackground stops all of that but the servers.
+	background     *errgroup.Group
+	stopBackground context.CancelFunc
+	debug          *http.Server // nil without a debug port
+}
+
+// Start starts all goroutines. They take no context, because the shutdown stops them in a fixed order. Either listener may be nil.
+// The returned channel is closed when a background task fails.
+func (n *Node) Start(api, debug net.Listener) <-chan struct{} {
+	for _, f := range n.Features {
+		if f.Start != nil {
+			f.Start()
+		}
+	}
+	group, failed := errgroup.WithContext(context.Background())
+	n.background, n.queues = group, new(errgroup.Group)
+	var queueCtx, ctx context.Context
+	queueCtx, n.stopQueues = context.WithCancel(context.Background())
+	ctx, n.stopBackground = context.WithCancel(context.Background())
+
+	n.queues.Go(func() error { return n.Jobs.Run(queueCtx) })
+	n.queues.Go(func() error {
+		defer n.webhooksStopped.Store(true)
+		return n.Webhooks.Run(queueCtx)
+	})
+	for _, f := range n.Features {
+		if f.Run != nil {
+			group.Go(func() error { return f.Run(ctx) })
+		}
+	}
+	<-n.Jobs.Started() // otherwise /ready could return 200 while /proxy still falls back to the queue
+	if api != nil {
+		group.Go(func() error { return serve(n.Server, api) })
+	}
+	if debug != nil {
+		n.debug = newDebugServer()
+		group.Go(func() error { return serve(n.debug, debug) })
+	}
+	return failed.Done()
+}
+
+// serve runs a server. It returns nil once the server has been shut down.
+func serve(server *http.Server, l net.Listener) error {
+	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("serve: %w", err)
+	}
+	return nil
+}
+
+// newDebugServer returns the pprof server. It has a separate port, so that it is never exposed by accident.
+func newDebugServer() *http.Server {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/debug/pprof/", pprof.Index)
+	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
+	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
+	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	return &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
+}
+
+func (t *tasks) closeDebug() error {
+	if t.debug == nil {
+		return nil
+	}
+	return t.debug.Close()
+}

@@ -1,0 +1,169 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/aquifer-fleet/aquifer/node/adapter"
+	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/adapterhost"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/openapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/accesslog"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
+)
+
+// apiParts holds the server of the API port and of the routes' ports.
+type apiParts struct {
+	server *http.Server
+	routes []mux.Route
+	// adapterEnded receives a value when the Run of an adapter has returned. It is nil without adapters.
+	adapterEnded chan struct{}
+}
+
+type apiWiring struct {
+	*env
+	*apiParts
+	storage   *storageParts
+	transport *transportParts
+	telemetry *telemetryParts
+	models    *modelParts
+	jobs      *jobParts
+	reloads   *reloader
+	embedded  http.Handler
+	ports     *ports.Set
+}
+
+// build creates the API server on top of the pipeline and the registered features.
+func (w *apiWiring) build(context.Context) error {
+	w.addReload()
+	if err := w.addAdapters(); err != nil {
+		return err
+	}
+	c := api.Config{
+		Internal: w.allowsPeerFields, Jobs: w.jobs.records, Hub: w.jobs.hub, Cancel: w.jobs.canceller.Cancel,
+		Results: idempotency.NewReader(w.storage.store, w.storage.shared, w.cfg.Remote.ResultMaxBytes), Targets: w.jobs.targets,
+		Standing: w.jobs.targets.QueuePosition, Draining: w.draining.Load, Ready: w.features.Ready, ReadyForSites: w.features.ReadyForSites,
+		Health: w.features.Health, RetryAfter: w.storage.gate.RetryAfter, Live: w.jobs.liveProgress,
+		Metrics: promhttp.HandlerFor(w.deps.Registry, promhttp.HandlerOpts{}),
+		Rules:   w.cfg.jobRules(), MaxBodyBytes: w.cfg.MaxBodyBytes, Memory: w.storage.gate, StreamLife: w.cfg.StreamMax(),
+		Logger: w.deps.Logger, Registerer: w.deps.Registry,
+	}
+	for _, f := range w.features {
+		if f.Configure != nil {
+			f.Configure(&c)
+		}
+	}
+	w.routes = append(api.Routes(c), openapi.Route())
+	for _, f := range w.features {
+		w.routes = append(w.routes, f.Routes...)
+	}
+	w.conns.LimitRoutes(w.routes)
+	w.telemetry.traceRoutes(w.routes)
+	guard, err := w.newTokenGuard()
+	if err != nil {
+		return err
+	}
+	guarded := guard.Protect(w.routes)
+	sameSite := mux.New(w.cfg.crossSiteGuard().Protect(guarded))
+	handler := sameSite
+	for _, f := range slices.Backward(w.features) {
+		if f.Wrap != nil {
+			handler = f.Wrap(handler)
+		}
+	}
+	w.server = api.NewServer(w.telemetry.withLoadHeaders(handler), w.deps.Logger)
+	w.addPorts(guarded, sameSite)
+	return w.reloads.addReloadMetrics()
+}
+
+// newTokenGuard reads the tokens and returns the check that uses them, and later those of each reload.
+func (w *apiWiring) newTokenGuard() (*auth.Guard, error) {
+	c := auth.Config{FromPeer: membership.FromPeer, Routes: w.via.Load().Routes, Registerer: w.deps.Registry}
+	if w.cfg.Auth.enabled() {
+		c.Tokens = w.tokens.Load
+	}
+	w.reloads.mu.Lock()
+	defer w.reloads.mu.Unlock()
+	_, err := w.reloads.loadTokens() // FromEnv has returned the warnings
+	return auth.New(c), err
+}
+
+// allowsPeerFields reports whether a request may carry the fields that only nodes send. Without a peer secret every request may.
+func (w *apiWiring) allowsPeerFields(r *http.Request) bool {
+	hasPeers := w.cfg.Cluster.Enabled || w.cfg.Regions.enabled()
+	return !hasPeers || len(w.cfg.Cluster.PeerSecret) == 0 || membership.FromPeer(r)
+}
+
+// addPorts lets the server serve the ports of routes. guarded holds the API's routes behind the token check, and sameSite serves them
+// behind the check of browser requests too.
+func (w *apiWiring) addPorts(guarded []mux.Route, sameSite http.Handler) {
+	w.server.BaseContext = ports.BaseContext
+	// An answer's secret replaces the token, which a page does not have.
+	needsToken := func(r mux.Route) bool { return !strings.Contains(r.Pattern, answers.PeerPrefix) }
+	handler := &ports.Handler{
+		Ports: w.ports, Routes: w.via.Load().Routes, Dialed: w.transport.egress.Dialed, Draining: w.draining.Load,
+		API: w.server.Handler, Via: mux.New(guarded), SameSiteVia: sameSite,
+		Answers: mux.New(slices.DeleteFunc(slices.Clone(w.routes), needsToken)),
+	}
+	if w.cfg.AccessLog {
+		log := accesslog.Log{Handler: w.deps.Logger.Handler(), Routes: handler.Routes}
+		handler.API, handler.Via, handler.SameSiteVia = log.Wrap(handler.API), log.Wrap(handler.Via), log.Wrap(handler.SameSiteVia)
+	}
+	w.server.Handler = handler
+	connContext := w.server.ConnContext
+	w.server.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return handler.ConnContext(connContext(ctx, c)) }
+}
+
+// addReload registers POST /reload, and the reloads that need no request.
+func (w *apiWiring) addReload() {
+	route := mux.Route{Pattern: "POST /reload", Access: mux.Admin, Handler: fleet.WithForce(w.reloads.serveReload)}
+	w.register(feature{Name: "reload", Routes: []mux.Route{route}})
+	if w.cfg.TLS.enabled() {
+		w.register(feature{Name: "certificate", Run: w.reloads.watchCertificate})
+	}
+	if w.cfg.ConfigPath != "" {
+		w.register(feature{Name: "pending reload", Run: w.reloads.applyPendingFiles})
+	}
+}
+
+// addAdapters registers each adapter of Deps.Adapters as a feature.
+func (w *apiWiring) addAdapters() error {
+	if len(w.deps.Adapters) == 0 {
+		return nil
+	}
+	api := adapterhost.Isolate(auth.Grant(w.embedded, mux.API))
+	transport := adapterhost.Outbound{Transport: outbound.Transport{Client: w.transport.egress}, Confine: w.models.confine}
+	w.adapterEnded = make(chan struct{}, len(w.deps.Adapters))
+	for _, a := range w.deps.Adapters {
+		inProcess, _ := client.New("http://localhost", client.InProcess(api)) // the URL is valid
+		routes, err := adapterhost.Attach(a, adapter.Host{
+			Client: inProcess, Outbound: transport, CheckCallback: adapterhost.CallbackCheck(w.cfg.jobRules(), w.transport.egress),
+			Logger: w.deps.Logger, MaxBodyBytes: w.cfg.MaxBodyBytes, Memory: w.storage.gate, TokenRequired: w.cfg.Auth.enabled(),
+		})
+		if err != nil {
+			return err
+		}
+		w.register(feature{Name: a.Name(), Routes: routes, Run: func(ctx context.Context) error {
+			defer func() { w.adapterEnded <- struct{}{} }()
+			if err := a.Run(ctx); err != nil {
+				return fmt.Errorf("adapter %s: %w", a.Name(), err)
+			}
+			return nil
+		}})
+	}
+	return nil
+}

@@ -1,0 +1,176 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/knownhosts"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+)
+
+// limitParts holds what decides how fast a target or a user is served.
+type limitParts struct {
+	policy     *targets.Policy
+	users      *userlimit.Policy
+	knownHosts knownhosts.Set
+	pauses     *pauses.Service // set by connect
+}
+
+// holdsJobs reports whether the job queue must send nothing to a host.
+func (p *limitParts) holdsJobs(host string) bool { return p.policy.Held(host) || p.pauses.Holds(host) }
+
+// shareUserLoads sends the node's running calls to the other members now.
+func (p *limitParts) shareUserLoads(deadline time.Time) {
+	if p.users.Peers != nil {
+		ctx, cancel := context.WithDeadline(context.Background(), deadline)
+		defer cancel()
+		p.users.Peers.Flush(ctx)
+	}
+}
+
+type limitWiring struct {
+	*env
+	*limitParts
+	storage   *storageParts
+	telemetry *telemetryParts
+	// Built later.
+	pool  *poolParts
+	jobs  *jobParts
+	peers *peerParts
+}
+
+func (w *limitWiring) build(ctx context.Context) (err error) {
+	w.users = w.newUserPolicy()
+	w.policy, err = targets.LoadPolicy(ctx, targets.Config{
+		Targets: w.cfg.Targets.forPolicy(), Webhooks: w.cfg.Webhooks.forPolicy(), HintTTL: w.cfg.Pacing.HintTTL(), Idle: w.cfg.Pacing.Idle(),
+		Cooldown: w.cfg.cooldown(), Store: w.storage.store, Logger: w.deps.Logger,
+	})
+	return err
+}
+
+// newUserPolicy returns the limits of users, which follow the current routes.
+func (w *limitWiring) newUserPolicy() *userlimit.Policy {
+	return &userlimit.Policy{
+		TokensToday: w.telemetry.ledger.TokensToday,
+		Limits: func(k userlimit.Key) userlimit.Limits {
+			if route := w.currentRoutes()[k.Route]; route != nil {
+				return userlimit.Limits(route.LimitsOf(k.User))
+			}
+			return userlimit.Limits{}
+		},
+		Covers: func(target string) bool { return w.currentRoutes().HasUserLimitsAt(target) },
+	}
+}
+
+// connect shares the pauses, the known hosts and the loads of users with the other nodes.
+func (w *limitWiring) connect(ctx context.Context) error {
+	if err := w.addBackendPauses(ctx); err != nil {
+		return err
+	}
+	if w.peers.cluster != nil || w.peers.regions != nil {
+		w.addUserLoads()
+	}
+	return w.addKnownHosts(ctx)
+}
+
+// addBackendPauses registers the pauses of backends, routes and hosts.
+func (w *limitWiring) addBackendPauses(ctx context.Context) error {
+	cfg := pauses.Config{Pools: w.pool.registry, Hosts: w.jobs.targets, Store: w.storage.store, Logger: w.deps.Logger}
+	cfg.Released = func() { w.jobs.queue.Reconfigure(nil) }
+	if w.peers.cluster != nil {
+		cfg.Peers, cfg.MaySend = w.peers.cluster, w.peers.cluster.MaySend
+	}
+	if w.peers.regions != nil {
+		cfg.Regions, cfg.Region = exchange.Regions{Router: w.peers.regions}, w.cfg.Regions.Self
+		cfg.RouteHosts = func() []string { return w.currentRoutes().Hosts() }
+		cfg.LostRegions = func() []string {
+			return slices.DeleteFunc(w.peers.census.RegionsWithWork(), func(region string) bool { return !w.peers.isAsleep(w.cfg.Regions, region) })
+		}
+		cfg.Receivers = func() (regions []string) {
+			if w.peers.failover != nil {
+				regions, _ = w.peers.failover.Receivers(w.cfg.QueuedTTL())
+			}
+			return regions
+		}
+		cfg.MayTakeOver = func(region string) bool {
+			return w.peers.failover != nil && w.storage.replicator != nil && w.peers.regionMoves.Successor(region) == ""
+		}
+	}
+	service, err := pauses.Load(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	f := feature{Name: "backend pauses", Configure: func(c *api.Config) { c.Pauses = service }, Run: service.Run}
+	if w.peers.cluster != nil {
+		f.Routes = peerRoute(pauses.Path, service)
+	}
+	if w.peers.regions != nil {
+		f.Routes = append(f.Routes, peerRoute(pauses.RegionPath, http.HandlerFunc(service.ServeRegion))...)
+	}
+	if !service.Alone() {
+		f.Routes = append(f.Routes, peerRoute(pauses.BroadcastPath, http.HandlerFunc(service.ServeBroadcast))...)
+	}
+	w.pauses = service
+	w.register(f)
+	return nil
+}
+
+// addKnownHosts stores and shares the hosts that have responded.
+func (w *limitWiring) addKnownHosts(ctx context.Context) error {
+	hosts := &w.knownHosts
+	if records := w.storage.pairs; records != nil {
+		if err := hosts.Load(ctx, records); err != nil {
+			return fmt.Errorf("read the known hosts: %w", err)
+		}
+		w.register(feature{Name: "known hosts", Run: func(ctx context.Context) error {
+			hosts.KeepSaved(ctx, records)
+			return nil
+		}})
+	}
+	if w.peers.cluster == nil && w.peers.regions == nil {
+		return nil
+	}
+	w.register(feature{
+		Name:   "sharing of known hosts",
+		Routes: peerRoute(knownhosts.Path, hosts),
+		Run: func(ctx context.Context) error {
+			var sharing sync.WaitGroup
+			sharing.Go(func() { hosts.Share(ctx, w.peers.otherMembers()) })
+			sharing.Go(func() { hosts.Share(ctx, w.peers.otherRegions()) })
+			sharing.Wait()
+			return nil
+		},
+	})
+	return nil
+}
+
+// addUserLoads makes the limits of users cover the calls that run on other members and in other regions.
+func (w *limitWiring) addUserLoads() {
+	syncer := userlimit.NewSyncer(w.cfg.Cluster.SelfID, w.peers.otherMembers(), w.jobs.queue.UserLoads, w.hasUserLimits)
+	w.users.Peers = syncer
+	w.register(feature{
+		Name: "user loads", Run: syncer.Run,
+		Routes: peerRoute(userlimit.PeerPath, syncer),
+		Stop:   func(deadline time.Time) error { w.shareUserLoads(flushDeadline(deadline)); return nil },
+	})
+	if w.peers.regions == nil {
+		return
+	}
+	w.register(feature{
+		Name:   "user loads of regions",
+		Routes: peerRoute(userlimit.RegionPath, http.HandlerFunc(syncer.ServeRegion)),
+		Run: func(ctx context.Context) error {
+			return syncer.FollowRegions(ctx, w.peers.otherRegions(), w.hasUserLimits)
+		},
+	})
+}
+
+func (w *limitWiring) hasUserLimits() bool { return w.currentRoutes().HasUserLimits() }

@@ -1,0 +1,146 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/diagnosis"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// adoptionTime is how long after a takeover the copies in a node's inbox are taken to come from it.
+const adoptionTime = 10 * time.Minute
+
+// loadCensus restores the table of the nodes that may hold work.
+func (w *peerWiring) loadCensus(ctx context.Context) error {
+	t := &w.census
+	t.ID, t.Members, t.Regions = w.cfg.memberID(), w.otherMembers(), w.otherRegions()
+	t.Records = w.storage.pairs
+	if w.regions != nil {
+		t.Region = w.cfg.Regions.Self
+	}
+	if w.cluster != nil {
+		t.Cluster = w.cluster
+	}
+	if r := w.storage.replicator; r != nil {
+		t.TakenOver = func(e census.Entry) bool { return r.TakenOver(e.ID) && !r.LostSince(e.At) }
+	}
+	awaited, err := t.Load(ctx)
+	if err != nil {
+		return fmt.Errorf("read the table of nodes: %w", err)
+	}
+	if w.keys != nil && w.jobs.order != nil {
+		w.keys.Await(awaited...)
+		t.Awaited, w.keys.Released = w.keys.Awaited, t.Released
+	}
+	return nil
+}
+
+// addCensus registers the exchange of the table, and this node's reports.
+func (w *peerWiring) addCensus(context.Context) error {
+	t := &w.census
+	var self atomic.Pointer[census.Entry]
+	self.Store(&census.Entry{
+		ID: t.ID, Region: t.Region, Address: w.cfg.Cluster.self().Address, StartedAt: time.Now().UnixMilli(), Unreplicated: w.storage.replicator == nil,
+	})
+	t.Self = func() census.Entry {
+		e := *self.Load()
+		e.Jobs = max(w.jobs.backlog()-w.jobs.records.OpenRequests(), 0) + w.heldJobs() // a web request ends with its node
+		e.Leaving = w.draining.Load() || w.inDrainedRegion() && e.Jobs == 0
+		if e.Uncopied = e.Jobs; w.storage.replicator != nil {
+			e.Uncopied = min(w.storage.replicator.Status().JobsWithoutCopy, e.Jobs)
+		}
+		return e
+	}
+	if w.regions != nil {
+		w.gauge("aquifer_regions_lost", "Other regions that have been silent for 30 s without a planned stop or a drain.", func() float64 {
+			if w.draining.Load() { // the other regions no longer send it entries
+				return 0
+			}
+			return diagnosis.CountLostRegions(w.regions.Status().Regions, t.Entries())
+		})
+	} else if w.cluster == nil {
+		return nil
+	}
+	w.register(w.censusFeature(&self))
+	return nil
+}
+
+// censusFeature exchanges the table. self has the fields of the node's entry that change only with its final report.
+func (w *peerWiring) censusFeature(self *atomic.Pointer[census.Entry]) feature {
+	t := &w.census
+	reportStop := func(ctx context.Context) {
+		final := *self.Load()
+		final.Stopped, final.TranscriptsUntil = true, w.sockets.transcriptsUntil.Load()
+		final.ResultsUntil, final.BatchesUntil = 0, 0
+		if w.handoff == nil || !w.handoff.CopiedAll() {
+			kept, _ := w.storage.local.(membership.FinishedJobStore)
+			final.ResultsUntil, final.BatchesUntil = census.ResultsUntil(ctx, kept)
+		}
+		self.Store(&final)
+		t.Flush(ctx)
+	}
+	return feature{
+		Name: "census", Run: t.Run, Configure: func(c *api.Config) { w.configureCensus(c) },
+		Routes: []mux.Route{
+			{Pattern: "POST " + census.Path, Access: mux.Peer, Handler: t},
+			{Pattern: "POST " + census.ListPath, Access: mux.Peer, Handler: http.HandlerFunc(t.ServeList)},
+		},
+		// The next round of the exchange may come after the peers have called AllLeaving.
+		Drain: func(ctx context.Context) (wait func()) {
+			ctx, cancel := context.WithCancel(ctx)
+			announced := chans.Go(func() { t.Flush(ctx) })
+			return func() { cancel(); <-announced }
+		},
+		// Members that stop together would miss the report from stop, because their ports are closed by then.
+		Closing: func(ctx context.Context, closeIfIdle func() bool) {
+			if ctx.Err() != nil || !t.AllLeaving() || t.Self().Jobs > 0 || !closeIfIdle() {
+				return
+			}
+			if w.sockets.checkTranscripts != nil {
+				w.sockets.checkTranscripts()
+			}
+			reportStop(ctx)
+			t.AwaitFinalReports(ctx)
+		},
+		Stop: func(deadline time.Time) error {
+			ctx, cancel := context.WithDeadline(w.storage.superseded, flushDeadline(deadline))
+			defer cancel()
+			reportStop(ctx)
+			return nil
+		},
+	}
+}
+
+func (w *peerWiring) configureCensus(c *api.Config) {
+	t, r := &w.census, w.storage.replicator
+	beforeNotFound(func(ctx context.Context, id job.ID) error {
+		mayBeElsewhere := !t.AcceptedInRegion(id) || w.failover != nil && w.regionMoves.MovedWithin(time.Since(id.Time())+time.Minute)
+		return t.CheckAbsent(ctx, id, func(region string) bool { return mayBeElsewhere && w.isAsleep(w.cfg.Regions, region) })
+	})(c)
+	if r == nil {
+		return
+	}
+	c.TakeOver = func(ctx context.Context, node string) (int, error) {
+		moved, err := r.TakeOver(ctx, node)
+		if err == nil {
+			t.Record(census.Dead, t.Region, node)
+			t.Flush(ctx)
+		}
+		return moved, err
+	}
+	c.Unrestored = func() string {
+		if s := r.Status(); s.JobsToAdopt > s.UnreadableCopies && t.TakenOverWithin(adoptionTime) {
+			return t.ID
+		}
+		return r.Unrestored()
+	}
+}

@@ -1,0 +1,225 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/cluster/gossip"
+	"github.com/aquifer-fleet/aquifer/cluster/valkey"
+	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/batches"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/lending"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/duplicates"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// clusterParts is zero without a cluster.
+type clusterParts struct {
+	cluster    *membership.Cluster
+	membership sync.WaitGroup // done once the node has left its cluster
+	keys       *keylookup.Service
+	duplicates *duplicates.Service
+	handoff    *membership.Handoff // nil without a peer secret
+	mover      *reach.Mover        // likewise
+}
+
+// members returns the members of the node's cluster, or nil without a cluster.
+func (p *clusterParts) members() []cluster.Member {
+	if p.cluster == nil {
+		return nil
+	}
+	return p.cluster.Members()
+}
+
+// otherMembers returns the other members as the peers of an exchange.
+func (p *clusterParts) otherMembers() exchange.Peers {
+	if p.cluster == nil {
+		return exchange.None{}
+	}
+	return p.cluster
+}
+
+func (p *clusterParts) addresses() (all []string) {
+	for _, m := range p.members() {
+		all = append(all, m.Address)
+	}
+	return all
+}
+
+// addCluster registers the node's cluster membership, if it is enabled.
+func (w *peerWiring) addCluster(ctx context.Context) error {
+	c := w.cfg.Cluster
+	if !c.Enabled {
+		return nil
+	}
+	owners, lastNodes := w.newRouteOwners(), w.addClusterSize(ctx)
+	provider, err := w.newMemberProvider(&membership.ActiveTenants{Jobs: w.jobs.queue, Webhooks: w.jobs.webhooks, Store: w.storage.store}, lastNodes == 1)
+	if err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	cfg := membership.Config{
+		RouteOwners: owners, OwnedTarget: func(route string) string { return w.ownedTarget(w.via.Load().Routes()[route]) },
+		PlainBasis: func(route string) congestion.Basis { return w.plainBasis(w.via.Load().Routes()[route]) },
+		RouteOf:    batches.RouteOf, Draining: w.draining.Load, Full: w.storage.full, MemoryLimit: w.memoryLimit(), LastNodes: lastNodes,
+		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
+		DirectTimeout: w.cfg.Proxy.DirectTimeout(), MaxBodyBytes: w.cfg.peerBodyBytes(), MaxIdleConns: w.idleConns(),
+		Dial: w.deps.Dial, LookupIP: w.followIP, Reach: w.transport.reach, Census: &w.census,
+		Logger: w.deps.Logger, Registerer: w.deps.Registry,
+		PassesOn:   w.passesOn,
+		NonHolders: func(key job.Key) func(string) bool { return w.keys.NonHolders(key) }, // w.keys is set below
+	}
+	if w.regions != nil {
+		cfg.RedirectWait = w.regions.MaxWait()
+	}
+	if w.cluster, err = membership.New(cfg); err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	if w.telemetry.tracer != nil {
+		w.cluster.WrapTransport(w.telemetry.tracer.PeerTransport("forward"))
+	}
+	if w.transport.reach != nil {
+		w.mover = &reach.Mover{Monitor: w.transport.reach, Queues: w.jobs.queueViews}
+	}
+	w.jobs.targets.SetNodes(w.cluster.Nodes())
+	w.keys = keylookup.New(keylookup.Config{
+		SelfID: c.SelfID, Store: w.storage.store, Peers: w.cluster, RouteOwners: owners, Draining: w.draining.Load, Moving: w.mover.Moving,
+		HasValkey: w.cfg.claimsKeys() || w.storage.replicator != nil, Logger: w.deps.Logger, Registerer: w.deps.Registry,
+	})
+	w.addMembership()
+	w.reloads.addDriftMonitor(w.cluster)
+	w.addLeases()
+	w.addDuplicateCheck()
+	return w.addHandoff()
+}
+
+func (w *peerWiring) addMembership() {
+	w.register(feature{
+		Name:         "cluster",
+		Configure:    func(c *api.Config) { c.Cluster = w.cluster },
+		Routes:       w.cluster.Routes(),
+		Wrap:         w.cluster.Authenticate,
+		Health:       func(h *api.Health) { h.Cluster = w.clusterStatus() },
+		Ready:        w.cluster.ReadyForSites,
+		ReadyForJobs: w.cluster.Ready,
+		Run: func(ctx context.Context) error {
+			defer w.membership.Done()
+			return w.cluster.Run(ctx, w.jobs.targets.SetNodes)
+		},
+		Start: func() { w.membership.Add(1) },
+		Drain: func(ctx context.Context) func() { w.cluster.AnnounceDraining(ctx); return nil },
+		Close: w.cluster.Close,
+	})
+}
+
+func (w *peerWiring) addLeases() {
+	leases := lending.New(lending.Config{
+		SelfID: w.cfg.Cluster.SelfID, Limits: w.jobs.targets, Peers: membership.Lenders{Cluster: w.cluster}, Owned: w.ownedLimits, Logger: w.deps.Logger,
+	})
+	w.register(feature{Name: "leases", Routes: peerRoute(lending.Path, leases), Run: leases.Run})
+}
+
+// addClusterSize registers the feature that stores the cluster's size for a restart without a member list. It returns the stored size, or 0.
+func (w *peerWiring) addClusterSize(ctx context.Context) (last int) {
+	if w.storage.pairs == nil || w.cfg.Cluster.Provider == providerStatic {
+		return 0
+	}
+	last = membership.StoredSize(ctx, w.storage.pairs)
+	w.register(feature{Name: "cluster size", Run: func(ctx context.Context) error { w.cluster.KeepSize(ctx, w.storage.pairs, last); return nil }})
+	return last
+}
+
+func (w *peerWiring) newMemberProvider(tenants *membership.ActiveTenants, wasAlone bool) (membership.Provider, error) {
+	switch c := w.cfg.Cluster; c.Provider {
+	case providerGossip:
+		keys, err := c.gossipKeys()
+		return membership.Gossip(gossip.Config{
+			Self: c.self(), Bind: c.GossipBind, Advertise: c.GossipAdvertise, Join: c.Join, Keys: keys, Load: tenants.Count,
+			WasAlone: wasAlone,
+		}, gossip.Deps{Network: w.deps.Gossip, Logger: w.deps.Logger, Registerer: w.deps.Registry}), err
+	case providerValkey:
+		return membership.Valkey(valkey.Config{
+			Self: c.self(), Aliases: membership.Aliases(w.cfg.Listen), Prefix: c.ValkeyPrefix, HashTag: w.cfg.Valkey.HashTag,
+			Heartbeat: seconds(c.HeartbeatSecs), TTL: seconds(c.InstanceTTLSecs), Idle: seconds(c.IdleSecs),
+			Busy: tenants.Busy, Work: tenants.All, Load: tenants.Count, Logger: w.deps.Logger, Registerer: w.deps.Registry,
+		}, link.Config{
+			Target: w.cfg.Valkey.target(c.ValkeyURL), Timeout: milliseconds(c.ValkeyTimeoutMS), Logger: w.deps.Logger,
+			AddRoundTrips: !w.cfg.hasMembershipTimeout(),
+		}), nil
+	default:
+		members, err := c.members()
+		return membership.Static(c.self(), members, w.deps.Logger), err
+	}
+}
+
+// clusterStatus returns the cluster entry of GET /health.
+func (w *peerWiring) clusterStatus() cluster.Status {
+	s := w.cluster.Status()
+	s.DifferingIDs = w.reloads.drift.Load().Differing()
+	return s
+}
+
+// newRouteOwners returns the table that chooses the node which schedules a route.
+func (w *peerWiring) newRouteOwners() *routeowner.Table {
+	var loads func() hop.Loads
+	if w.regions != nil {
+		loads = func() hop.Loads { return w.via.Load().Loads() }
+	}
+	return routeowner.New(routeowner.Config{
+		Loads:       loads,
+		Bases:       func() map[string]congestion.Basis { return convertValues(w.via.Load().Routes(), w.plainBasis) },
+		SelfID:      w.cfg.Cluster.SelfID,
+		Unavailable: func() bool { return w.draining.Load() || w.storage.full() },
+		Learning:    w.limits.policy.AwaitsShare,
+		HasOrphans:  func() bool { return w.via.Load().HasOrphans() },
+		HasWork:     func(target string) bool { return w.jobs.queue.Load(job.Lane{Target: target}).TargetBacklog > 0 },
+	})
+}
+
+// ownedTarget returns the target of a route whose calls one node must schedule, and otherwise "". route may be nil.
+func (w *peerWiring) ownedTarget(route *routing.Route) string {
+	if route == nil {
+		return ""
+	}
+	target := route.Target()
+	isService := route.Listen != "" || route.PlainHTTP // its users share its slots by time
+	comparesUsers := isService || len(route.Users) > 0
+	learnsBackends := route.Pool != "" || w.limits.policy.Adaptive(job.Lane{Target: target}.Host())
+	if comparesUsers || learnsBackends {
+		return target
+	}
+	return ""
+}
+
+// plainBasis returns what limits the web requests of a route at this node. route is nil if a reload has removed it.
+func (w *peerWiring) plainBasis(route *routing.Route) congestion.Basis {
+	if route == nil {
+		return congestion.OtherLimit
+	}
+	switch target := route.Target(); {
+	case route.HasKeys, route.HasRegions(), len(route.Users) > 0, !w.limits.policy.Unlimited(job.Lane{Target: target}.Host()):
+		return congestion.OtherLimit
+	case route.Pool != "":
+		return w.pool.registry.Basis(route.Pool)
+	default:
+		return w.jobs.queue.PlainBasis(target)
+	}
+}
+
+// ownedLimits returns the limits of the routes that this node owns.
+func (w *peerWiring) ownedLimits() (keys []lending.Key) {
+	for _, target := range w.cluster.OwnedTargets() {
+		keys = append(keys, lending.Key{Host: job.Lane{Target: target}.Host()})
+	}
+	return keys
+}

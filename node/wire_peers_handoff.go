@@ -1,0 +1,123 @@
+package node
+
+import (
+	"context"
+
+	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/duplicates"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/rebalance"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/worker"
+)
+
+// addHandoff registers the handoff of work between cluster members. The shutdown starts it.
+func (w *peerWiring) addHandoff() (err error) {
+	if !w.cfg.handsOff() {
+		return nil
+	}
+	rebalancer := w.addRebalancing()
+	w.handoff, err = w.cluster.NewHandoff(membership.HandoffConfig{
+		Store: w.storage.store, Queues: w.lines(), Holds: w.jobs.holds, Mover: w.mover, Scheduler: w.jobs.scheduler,
+		Backlog: w.jobs.backlog, Admit: w.storage.gate.Admit, Rebalance: rebalancer.Run,
+		Announce: func(ctx context.Context, jobs []store.Handed) {
+			rebalancer.Arrived()
+			w.keys.Announce(ctx, jobs)
+		},
+	})
+	if err != nil {
+		return err
+	}
+	w.register(feature{Name: "handoff", Routes: w.handoff.Routes(), Run: w.handoff.Resume})
+	w.addReach()
+	return nil
+}
+
+// addRebalancing registers the return of waiting work to its owners. The handoff runs it.
+func (w *peerWiring) addRebalancing() *rebalance.Service {
+	s := &rebalance.Service{Config: rebalance.Config{
+		Cluster: w.cluster, Mover: w.mover, Jobs: w.jobs.queue, Webhooks: w.jobs.webhooks, Override: w.limits.policy.Override, Logger: w.deps.Logger,
+		Guards:   w.cfg.describeGuards(),
+		Room:     w.jobs.admission.Room,
+		HasRoute: func(name string) bool { return w.currentRoutes()[name] != nil },
+		Enabled: func() bool {
+			leaves := w.draining.Load() || w.inDrainedRegion()
+			return !leaves && !w.cfg.placedByControlPlane()
+		},
+	}}
+	w.register(feature{
+		Name: "rebalancing", Routes: peerRoute(rebalance.Path, s),
+		Configure: func(c *api.Config) { c.MovesJobs = func() bool { return w.mover.Moving() || w.draining.Load() } },
+	})
+	return s
+}
+
+// addReach registers the checks of the targets to which this node cannot connect.
+func (w *peerWiring) addReach() {
+	w.transport.reach.Config = reach.Config{
+		Egress: w.transport.egress, Peers: w.cluster, Members: w.pool.registry.MemberURLs, Paused: w.limits.policy.Paused, Logger: w.deps.Logger,
+		Stalled:   w.transport.egress.Stalled,
+		Available: func() bool { return w.handoff.Taker().Room(0) == nil && !w.storage.full() },
+	}
+	w.register(feature{Name: "reach", Routes: peerRoute(reach.Path, w.transport.reach), Run: w.transport.reach.Run})
+}
+
+// addDuplicateCheck makes a cluster member ask its peers about its recovered jobs before it runs them.
+func (w *peerWiring) addDuplicateCheck() {
+	w.duplicates = duplicates.New(duplicates.Config{
+		SelfID: w.cfg.memberID(), Store: w.storage.store, Peers: w.cluster, NonHolders: w.keys.NonHolders, Reaches: w.transport.reach.Reaches,
+		Suspend: w.jobs.queue.SetSuspended, Finish: w.finishWaiting, CancelLocal: w.jobs.canceller.Cancel, Logger: w.deps.Logger,
+	})
+	w.jobs.runner.Worker.Duplicates = w.duplicates
+	w.register(feature{
+		Name: "duplicate check", Routes: w.duplicates.Routes(), Run: w.duplicates.Run,
+		Configure: func(c *api.Config) { c.Cancel = w.duplicates.Cancel },
+	})
+}
+
+// finishWaiting ends a job without an attempt. It does nothing if the job is running, changing state or being handed off.
+func (w *peerWiring) finishWaiting(ctx context.Context, id job.ID, end job.End) error {
+	if !w.jobs.scheduler.TryLock(id) {
+		return nil
+	}
+	defer w.jobs.scheduler.Unlock(id)
+	s, err := w.storage.store.Get(ctx, id)
+	if err != nil || s.State.Phase().Ended() || s.State.Open() || !w.jobs.holds.Enter(id) {
+		return err
+	}
+	defer w.jobs.holds.Free(id)
+	_, err = w.jobs.scheduler.Remove(s, func() error {
+		return w.jobs.completion.End(w.transport.attempts, worker.Final{Job: s.Job, From: s.State, End: end, Unconfirmed: true})
+	})
+	return err
+}
+
+// passesOn reports whether a cluster member leaves a new job or call to the next-ranked member. It keeps a request whose idempotency
+// key it may have, because only this node can respond to that.
+func (w *peerWiring) passesOn(ctx context.Context, q *job.Request) bool {
+	return (w.cannotStore(q) || w.transport.reach.Declines(ctx, q)) && !w.mayHaveKey(ctx, q.Key())
+}
+
+// cannotStore reports whether the node's disk would reject a request, or keep it waiting.
+func (w *peerWiring) cannotStore(q *job.Request) bool {
+	if q.Web {
+		return false
+	}
+	if storeFull(w.storage.local) || w.storage.gate.CheckDisk() != nil || w.storage.writesLag.Load() {
+		return true
+	}
+	limit := w.cfg.MaxSyncLag().Milliseconds()
+	return !q.Attached && limit > 0 && w.storage.gate.View().SyncLagMS >= limit
+}
+
+// mayHaveKey reports whether the node has the job of a key, is storing it, or has redirected it to another region.
+func (w *peerWiring) mayHaveKey(ctx context.Context, key job.Key) bool {
+	if w.pins != nil {
+		if region, err := w.pins.Pinned(ctx, key.Hash()); region != "" || err != nil {
+			return true
+		}
+	}
+	return w.keys.MayHave(ctx, key)
+}

@@ -1,0 +1,193 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
+	"github.com/aquifer-fleet/aquifer/internal/version"
+	"github.com/aquifer-fleet/aquifer/node/admit"
+	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/console"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/diagnosis"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/users"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/load"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
+	"github.com/aquifer-fleet/aquifer/node/internal/web/traffic"
+)
+
+// reportWiring builds what shows the state of the node and its fleet. No other subject uses it.
+type reportWiring struct {
+	*env
+	storage   *storageParts
+	transport *transportParts
+	telemetry *telemetryParts
+	jobs      *jobParts
+	peers     *peerParts
+	intake    *intakeParts
+	batches   *batchParts
+	reloads   *reloader
+}
+
+func (w *reportWiring) build(context.Context) error {
+	w.register(feature{Name: "readings", Health: w.health, Measure: w.measure})
+	w.addUserReport()
+	w.addTrafficReport()
+	w.addConsole()
+	return w.addFleet()
+}
+
+func (w *reportWiring) health(h *api.Health) {
+	v, stats := w.storage.gate.View(), w.jobs.queue.Stats()
+	h.Admission = api.Admission{Enabled: true, Readings: &api.Readings{
+		MemoryMB: v.MemoryMB, MemoryReservedMB: v.MemoryReservedMB, MemoryLimitMB: v.MemoryLimitMB,
+		DBBytes: v.DBBytes, DBMaxBytes: v.DBMaxBytes, MaxBodyBytes: v.MaxBodyBytes,
+		RetryAfterSeconds: v.RetryAfterSeconds, SyncLagMS: v.SyncLagMS,
+	}}
+	h.Queues = api.Queues{Active: stats.Lanes, Backlog: int64(stats.Backlog), AdmissionPressure: w.jobs.admission.Pressure()}
+}
+
+func (w *reportWiring) measure(r *load.Readings) {
+	v := w.storage.gate.View()
+	r.Memory = load.Usage{Used: (v.MemoryMB + v.MemoryReservedMB) * admit.MB, Limit: v.MemoryLimitMB * admit.MB}
+	r.Store = load.Usage{Used: v.DBBytes, Limit: v.DBMaxBytes}
+	r.Backlog = load.FullestTarget(w.jobs.queue, w.jobs.admission.MaxPending)
+	r.Users = load.Users(w.jobs.queue, w.jobs.webhooks)
+}
+
+// addUserReport registers GET /users.
+func (w *reportWiring) addUserReport() {
+	service := &users.Service{Table: w.currentRoutes, Activity: w.jobs.queue.UserActivity, Ledger: w.telemetry.ledger}
+	if w.peers.cluster != nil {
+		service.Peers = w.peers.cluster
+	}
+	w.register(feature{Name: "users", Routes: service.Routes()})
+}
+
+// addTrafficReport registers GET /traffic, which asks the other members for their part.
+func (w *reportWiring) addTrafficReport() {
+	reporter := &traffic.Reporter{Local: func() []trafficwire.Route { return w.via.Load().Traffic() }, Peers: w.peers.otherMembers()}
+	routes := []mux.Route{{Pattern: "GET /traffic", Access: mux.Admin, Handler: reporter}}
+	if w.peers.cluster != nil {
+		routes = append(routes, peerRoute(traffic.PeerPath, http.HandlerFunc(reporter.ServePeer))...)
+	}
+	w.register(feature{Name: "traffic report", Routes: routes})
+}
+
+// addConsole registers the web console, and GET /stats and its history, which feed the console's charts.
+func (w *reportWiring) addConsole() {
+	startedAt := time.Now().UnixMilli()
+	read := func() api.Stats {
+		jobs, finished := w.jobs.queue.Stats(), w.telemetry.metrics.Totals()
+		return api.Stats{
+			StartedAt: startedAt, Accepted: w.intake.service.Accepted(), Released: w.jobs.queue.Released(),
+			Completed: finished.Completed, Cancelled: finished.Cancelled, Failed: finished.Failed, FailedAttempts: finished.FailedAttempts,
+			Backlog: jobs.Backlog, Delayed: w.batches.delayedUserJobs(w.jobs), InFlight: jobs.InFlight, PendingWebhooks: w.jobs.webhooks.Stats().Backlog,
+		}
+	}
+	history := &console.History[api.Stats]{Read: func() api.Stats {
+		s := read()
+		s.Time, s.Draining = time.Now().UnixMilli(), w.draining.Load()
+		return s
+	}}
+	w.register(feature{
+		Name: "console", Routes: []mux.Route{console.Route(), console.RootRoute()}, Run: history.Run,
+		Configure: func(c *api.Config) { c.Stats, c.StatsHistory = read, history.All },
+	})
+}
+
+// addFleet registers the routes under /fleet. A node without regions serves them too, because it may have a cluster.
+func (w *reportWiring) addFleet() error {
+	signer, err := cluster.NewSeal(w.cfg.memberID(), w.cfg.Cluster.PeerSecret...)
+	if err != nil {
+		return err
+	}
+	// Other nodes are usually at private addresses, which AQUIFER_EGRESS may forbid to jobs.
+	peers, err := egress.New(egress.Config{Dial: w.deps.Dial, LookupIP: w.followIP})
+	if err != nil {
+		return err
+	}
+	startedAt := time.Now().UnixMilli()
+	service := &fleet.Service{
+		NodeID: w.cfg.memberID(), Members: w.peers.members, Draining: w.draining.Load, Seal: signer, Transport: outbound.Transport{Client: peers},
+		Regions: w.peers.regions, Reload: w.reloads.reloadAndReport, Compare: w.reloads.compareMembers,
+		Listing: &w.peers.listing, Census: &w.peers.census, Checks: w.checks,
+		Load: func() fleet.Load {
+			load := fleet.Load{
+				Time: time.Now().UnixMilli(), StartedAt: startedAt, Accepted: w.intake.service.Accepted(), Backlog: w.jobs.queue.Stats().Backlog,
+				Routes: fleet.LocalBackends(w.via.Load().Stats("")), Peers: fleet.PeerRegions(w.peers.regions, w.deps.Registry),
+			}
+			if sockets := w.features.Health().WebSocket; sockets != nil {
+				load.WebSockets = sockets.ActiveUpstreams // Clients would count a bridged session at two nodes
+			}
+			return load
+		},
+	}
+	if w.peers.cluster != nil {
+		service.Vanished = w.peers.cluster.Vanished
+	}
+	if w.storage.replicator != nil {
+		service.Copies = w.storage.replicator.CopiesOf
+	}
+	w.register(feature{Name: "fleet", Routes: service.Routes(), Close: peers.Close})
+	return nil
+}
+
+// checks returns this node's part of GET /fleet/health.
+func (w *reportWiring) checks(ctx context.Context) diagnosis.Checks {
+	self := w.peers.census.Self()
+	cutOff := slices.Concat(w.transport.reach.CutOffAddresses(), w.transport.regionReach.CutOffAddresses())
+	slices.Sort(cutOff)
+	c := diagnosis.Checks{
+		Version: version.String(), Region: self.Region, Jobs: self.Jobs, Drained: w.peers.inDrainedRegion(), Census: w.peers.census.Entries(),
+		Valkey: fleet.CheckValkey(ctx, w.valkeyServers()), CutOff: slices.Compact(cutOff), Setting: "AQUIFER_REGIONS",
+	}
+	if err := w.features.Ready(); err != nil {
+		c.NotReady = err.Error()
+		if f, ok := errors.AsType[*fault.Error](err); ok {
+			c.NotReady = f.Detail
+		}
+	}
+	if w.peers.cluster != nil {
+		c.Members, c.Vanished, c.Differing = w.peers.cluster.PeerIDs(), w.peers.cluster.Vanished(), w.reloads.drift.Load().Differing()
+	}
+	if w.peers.regions != nil {
+		c.DiscoveryError, c.Digests = w.peers.regions.Status().DiscoveryError, w.reloads.regionDigests()
+		if provider := w.cfg.Regions.provider(); provider == regionsFlyDNS || provider == regionsFlyMachines {
+			c.Setting = "AQUIFER_FLY_REGIONS"
+		}
+	}
+	c.Outages = w.jobs.targets.Outages(self.ID)
+	for _, f := range w.features {
+		if f.Diagnose != nil {
+			f.Diagnose(&c.Findings)
+		}
+	}
+	return c
+}
+
+func (w *reportWiring) valkeyServers() (servers []fleet.Valkey) {
+	var urls []string
+	if w.storage.replicator != nil || w.storage.shared != nil || w.cfg.transcriptsInValkey() {
+		urls = append(urls, w.cfg.Valkey.URL)
+	}
+	if w.peers.cluster != nil && w.cfg.Cluster.Provider == providerValkey {
+		urls = slices.Compact(append(urls, w.cfg.Cluster.ValkeyURL))
+	}
+	for _, address := range urls {
+		s := fleet.Valkey{Target: w.cfg.Valkey.target(address)}
+		if w.storage.replicator != nil && address == w.cfg.Valkey.URL {
+			s.Replication = w.storage.replicator.Status().State
+		}
+		servers = append(servers, s)
+	}
+	return servers
+}

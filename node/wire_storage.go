@@ -1,0 +1,270 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/backup"
+	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/admit"
+	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/diskstall"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/retention"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/node/results"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// storageParts holds the stores, and the limits on disk space and memory.
+type storageParts struct {
+	// store is what the parts read and write. local is the same without replication, and has all optional interfaces.
+	store, local store.Store
+	pairs        store.KeyValues         // local, or nil if it keeps only jobs
+	replicator   *replication.Replicator // nil without replication
+	superseded   context.Context         // ends when another process has started with this node's ID
+	shared       *idempotency.Shared     // nil without a shared idempotency store
+	gate         *admit.Gate
+	writesLag    atomic.Bool // a write has lasted for about the limit on the sync lag
+}
+
+// full reports whether the node rejects all new work for lack of memory or disk space, or because its disk has stalled.
+func (p *storageParts) full() bool {
+	return storeFull(p.local) || p.gate.CheckDisk() != nil || p.gate.CheckMemory() != nil
+}
+
+// ready is the disk's part of GET /ready. A temporary admission limit does not make the node unready, because each rejection already
+// carries a Retry-After.
+func (p *storageParts) ready() error {
+	if p.gate.Stalled() {
+		return fault.New(fault.Unavailable, "the disk has stalled")
+	}
+	if storeFull(p.local) || p.gate.DiskIsFull() {
+		return fault.New(fault.Unavailable, "the disk is full")
+	}
+	return nil
+}
+
+type storageWiring struct {
+	*env
+	*storageParts
+	// Built later.
+	backlog   func() int
+	saveUsage func(context.Context)
+}
+
+func (w *storageWiring) build(ctx context.Context) (err error) {
+	if w.local, err = w.openStore(ctx); err != nil {
+		return err
+	}
+	w.store, w.superseded = w.local, context.Background()
+	w.pairs, _ = w.local.(store.KeyValues)
+	w.addBackup()
+	w.gate = w.newGate()
+	w.register(feature{Name: "resource limits", ReadyForJobs: w.ready, Run: w.gate.Run})
+	if err := w.addReplication(); err != nil {
+		return err
+	}
+	w.addDiskWatch()
+	w.addRetention()
+	return nil
+}
+
+func (w *storageWiring) newGate() *admit.Gate {
+	return admit.New(admit.Config{
+		Limits:     admit.Limits{Memory: w.memoryLimit(), DB: w.dbLimit(), SyncLag: w.cfg.MaxSyncLag()},
+		RetryAfter: w.cfg.RetryAfter(), MaxBodyBytes: w.cfg.MaxBodyBytes, Registerer: w.deps.Registry,
+		Sampler: admit.NewSampler(admit.Sources{
+			Memory: func() int64 { return admit.NeededMemory() + w.usage().Memory },
+			Usage:  func() (int64, time.Duration) { u := w.usage(); return u.Bytes, u.DiskLag },
+			Space:  w.diskSpace,
+		}),
+	})
+}
+
+// usage returns the readings of the store, plus the disk space and the memory that features use.
+func (w *storageWiring) usage() store.Usage {
+	u := w.store.Usage()
+	for _, f := range w.features {
+		if f.Usage != nil {
+			disk, memory := f.Usage()
+			u.Bytes, u.Memory = u.Bytes+disk, u.Memory+memory
+		}
+	}
+	return u
+}
+
+// addReplication replaces the node's store with one that copies its jobs to Valkey. It must come before any part that writes jobs.
+func (w *storageWiring) addReplication() (err error) {
+	c := w.cfg.Replication
+	if !c.enabled() {
+		return nil
+	}
+	local, ok := w.local.(replication.Local)
+	if !ok {
+		return errors.New("AQUIFER_REPLICATION needs a store with the methods InsertDelayed, Finished and Import")
+	}
+	var region string
+	if w.cfg.Regions.enabled() {
+		region = w.cfg.Regions.Self
+		c.Group += "/" + region
+	}
+	w.replicator, err = replication.New(replication.Config{
+		Local: local, Target: w.cfg.Valkey.target(w.cfg.Valkey.URL), Group: c.Group, NodeID: w.cfg.memberID(), Keys: c.Keys,
+		Cluster: w.cfg.Cluster.describe(), Address: w.cfg.Cluster.self().Address, Region: region,
+		WaitReplicas: c.WaitReplicas, Takeover: seconds(c.TakeoverSeconds), FailedTTL: w.cfg.FailedTTL(),
+		Backlog: w.backlog, Logger: w.deps.Logger, Registerer: w.deps.Registry,
+	})
+	if err != nil {
+		return fmt.Errorf("AQUIFER_VALKEY_URL: %w", err)
+	}
+	r := w.replicator
+	w.store, w.superseded = r.Store(), r.Superseded()
+	var routes []mux.Route
+	if w.cfg.Cluster.Enabled {
+		routes = peerRoute(replication.Path, r)
+	}
+	w.register(feature{
+		Name:     "replication",
+		Routes:   routes,
+		Ready:    r.Ready,
+		Diagnose: r.Diagnose,
+		Configure: func(c *api.Config) {
+			c.Orphan, c.TakeOver = r.Orphan, r.TakeOver
+			c.CheckAbsent, c.Unrestored, c.ConfirmCancelled = r.CheckAbsent, r.Unrestored, r.ConfirmCancelled
+		},
+		Health: func(h *api.Health) { h.Replication = new(r.Status()) },
+		Run:    r.Run,
+		Stop:   func(deadline time.Time) error { r.Flush(deadline); return nil },
+		Close:  r.Close,
+	})
+	return nil
+}
+
+// addSharedIdempotency registers the shared idempotency store, if keys or results are kept in Valkey.
+func (w *storageWiring) addSharedIdempotency(ctx context.Context) error {
+	if !w.cfg.shares() {
+		return nil
+	}
+	identity, err := storeIdentity(ctx, w.local)
+	if err != nil {
+		return fmt.Errorf("read store identity: %w", err)
+	}
+	c := w.cfg.Remote
+	w.shared, err = idempotency.New(results.Config{
+		Target: w.cfg.Valkey.target(w.cfg.Valkey.URL), Node: w.cfg.nodeTag(), Instance: strconv.FormatUint(identity, 16),
+		Timeout: c.Timeout(), TTL: c.TTL(), Claims: w.cfg.claimsKeys(), Clustered: w.cfg.Cluster.Enabled, Prefix: c.IdempotencyPrefix,
+		Results: c.ResultEnabled, ResultPrefix: c.ResultPrefix, MaxBytes: c.ResultMaxBytes, AddRoundTrips: !w.cfg.hasClaimTimeout(),
+		Logger: w.deps.Logger, Registerer: w.deps.Registry,
+	}, w.store)
+	if err != nil {
+		return fmt.Errorf("AQUIFER_VALKEY_URL: %w", err)
+	}
+	w.register(feature{
+		Name:  "shared idempotency store",
+		Start: w.shared.Start,
+		Run:   w.shared.Resync,
+		Stop:  func(time.Time) error { w.shared.Stop(); return nil },
+	})
+	return nil
+}
+
+// addDiskWatch registers the detection of a stalled disk. See docs/operate/node.md.
+func (w *storageWiring) addDiskWatch() {
+	s, ok := w.local.(diskstall.Store)
+	if !ok || w.cfg.MaxSyncLag() <= 0 {
+		return
+	}
+	probe := w.dataPath("probe")
+	watcher := diskstall.Watcher{
+		Store: s, Limit: w.cfg.MaxSyncLag(), SyncsInBackground: w.cfg.Pebble.FlushInterval() > 0,
+		Probe: func() { _ = w.deps.FS.Remove(probe) }, // the file does not exist, so this changes nothing on the disk
+		Report: func(lags, stalled bool) {
+			w.writesLag.Store(lags)
+			stalled = stalled && !storeFull(w.local) // writes also wait for space
+			switch changed := w.gate.SetStalled(stalled); {
+			case changed && stalled:
+				w.deps.Logger.Warn("the disk has stalled; new jobs are rejected", "path", w.cfg.DBPath)
+			case changed:
+				w.deps.Logger.Info("the disk responds again")
+			}
+		},
+	}
+	w.register(feature{Name: "disk watch", Run: watcher.Run})
+}
+
+// addRetention lets a lowered retention free a full store. A default deletes nothing early, because a node that has started
+// without its usual settings must not lose results.
+func (w *storageWiring) addRetention() {
+	s := &retention.Sweeper{Logger: w.deps.Logger, Full: func() bool {
+		v := w.gate.View()
+		return v.DBMaxBytes > 0 && v.DBBytes >= v.DBMaxBytes || w.gate.DiskIsFull() || storeFull(w.local)
+	}}
+	if w.cfg.hasCompletedTTL() {
+		s.CompletedTTL = w.cfg.CompletedTTL()
+	}
+	if w.cfg.hasFailedTTL() {
+		s.FailedTTL = w.cfg.FailedTTL()
+	}
+	if w.replicator != nil {
+		s.Changed = w.replicator.Changed
+	}
+	if s.Store, _ = w.local.(retention.Store); s.Store != nil && s.CompletedTTL+s.FailedTTL > 0 {
+		w.register(feature{Name: "retention", Run: s.Run})
+	}
+}
+
+// checkpointer is a store that can copy itself while it is in use.
+type checkpointer interface {
+	Checkpoint(ctx context.Context, path string) error
+}
+
+// addBackup registers GET /backup.
+func (w *storageWiring) addBackup() {
+	jobs, supported := w.local.(checkpointer)
+	shutdown, abort := context.WithCancel(context.Background())
+	h := &backup.Handler{
+		FS: w.deps.FS, Dir: w.dataPath("backup-staging"), NodeID: w.cfg.NodeID, Shutdown: shutdown, Logger: w.deps.Logger,
+		Checkpoint: func(ctx context.Context, dir string) error {
+			w.saveUsage(ctx)
+			// A job that has expired since the last sweep is still a live record to the store.
+			_, err := w.store.Expire(ctx, time.Now(), math.MaxInt)
+			if err == nil {
+				err = jobs.Checkpoint(ctx, w.deps.FS.PathJoin(dir, backup.Store))
+			}
+			for _, f := range w.features {
+				if err == nil && f.Backup != nil {
+					err = f.Backup(ctx, dir)
+				}
+			}
+			return err
+		},
+	}
+	if supported {
+		h.Clean() // the previous process may have been killed during a backup
+	}
+	guarded := http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		switch {
+		// All other routes redact credentials, so this one is closed even on a node without tokens, and to peers.
+		case !w.cfg.Auth.hasAdmin() || membership.FromPeer(r):
+			httpjson.Error(rw, http.StatusForbidden, "a backup holds credentials, so it requires a token from the node's AQUIFER_ADMIN_TOKENS")
+		case !supported:
+			httpjson.Error(rw, http.StatusNotFound, "the node's store does not support backups")
+		default:
+			h.ServeHTTP(rw, r)
+		}
+	})
+	w.register(feature{
+		Name: "backup", Routes: []mux.Route{{Pattern: "GET /backup", Access: mux.Admin, Handler: guarded}},
+		Drain: func(context.Context) func() { abort(); return nil }, Close: abort,
+	})
+}
