@@ -70,12 +70,10 @@ func (b *authChecks) get(id string, ask func() bool) *authCheck {
 // and failing over would make it the owner of every tenant. The result is cached for authCheckTTL.
 func (f *Forwarder) acceptedElsewhere(ctx context.Context, m Member) bool {
 	found := f.authChecks.get(m.ID, func() bool { return f.checkOthers(context.WithoutCancel(ctx), m) })
-	select {
-	case <-found.done:
-		return found.accepted
-	case <-ctx.Done():
+	if !chans.Await(ctx, found.done) {
 		return false
 	}
+	return found.accepted
 }
 
 // checkOthers polls all members except m in parallel. If none accepts the signature, it reports whether all rejecting members are

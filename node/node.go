@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
@@ -154,12 +155,10 @@ func (n *Node) Ready() <-chan struct{} { return n.ready }
 
 // Addr returns the address of the API port. It returns nil before Ready is closed, and with Deps.NoListener.
 func (n *Node) Addr() net.Addr {
-	select {
-	case <-n.ready:
+	if chans.Poll(n.ready) {
 		return n.addr
-	default:
-		return nil
 	}
+	return nil
 }
 
 // RouteAddr returns the address of the port that a route has opened for Route.Listen, or nil if there is none.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 // Lookup sends a request about a job, such as GET /jobs/{id}, to all other regions at once. It returns the response of the
@@ -17,9 +18,7 @@ func (rt *Router) Lookup(r *http.Request) (*Response, error) {
 	if _, fromPeer := cluster.HopOf(r); fromPeer {
 		return nil, nil //nolint:nilnil // the first node asks the other regions
 	}
-	select {
-	case <-rt.probed:
-	case <-r.Context().Done():
+	if !chans.Await(r.Context(), rt.probed) {
 		return nil, r.Context().Err()
 	}
 	type reply struct {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 // arrivals decides when the load generator sends the next job. Implementations are safe for concurrent use.
@@ -29,10 +31,7 @@ func newTokens(n int) tokens {
 // put returns a token without blocking. It drops a surplus token, which occurs when a job that counted as rejected is delivered
 // anyway.
 func (t tokens) put() {
-	select {
-	case t <- struct{}{}:
-	default:
-	}
+	chans.Notify(t)
 }
 
 // closedLoop sends a job whenever a token is free. A job's token is returned when its webhook arrives. With nil tokens, every
@@ -53,9 +52,7 @@ func newClosedLoop(clk clock, t tokens, from, to int) *closedLoop {
 
 func (l *closedLoop) next(ctx context.Context) (int, int64, bool) {
 	if l.tokens != nil {
-		select {
-		case <-l.tokens:
-		case <-ctx.Done():
+		if !chans.Await(ctx, l.tokens) {
 			return 0, 0, false
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
@@ -51,10 +52,7 @@ func (t *pacedTarget) serve(ctx context.Context, listeners []net.Listener) error
 func (t *pacedTarget) respond(ctx context.Context, m *message) []byte {
 	seq := int(seqOf(m.path()))
 	t.enter(seq)
-	select {
-	case <-t.gate:
-	case <-ctx.Done():
-	}
+	chans.Await(ctx, t.gate)
 	if d := t.latency(seq); d > 0 {
 		ctxtime.Sleep(ctx, d)
 	}

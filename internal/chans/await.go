@@ -14,10 +14,12 @@ func Go(do func()) <-chan struct{} {
 	return done
 }
 
-// Await waits until done is closed or ctx ends.
-func Await(ctx context.Context, done <-chan struct{}) {
+// Await waits until done is closed or has a signal, or ctx ends, and reports whether it was done.
+func Await(ctx context.Context, done <-chan struct{}) bool {
 	select {
 	case <-done:
+		return true
 	case <-ctx.Done():
+		return false
 	}
 }

@@ -1,4 +1,4 @@
-// Package chans has non-blocking operations on channels that carry only a signal.
+// Package chans has operations on channels that carry only a signal.
 package chans
 
 // Notify signals c, which must have a capacity of 1. It does nothing if a signal is already pending.

@@ -3,6 +3,7 @@ package liveness
 import (
 	"context"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 )
 
@@ -40,9 +41,7 @@ func (m *Monitor) Admit(ctx context.Context, p Peer) error {
 		if verdict == nil {
 			return err
 		}
-		select {
-		case <-verdict:
-		case <-ctx.Done():
+		if !chans.Await(ctx, verdict) {
 			return context.Cause(ctx)
 		}
 	}

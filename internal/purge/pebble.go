@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 // stepBytes is the table size that one manual compaction covers. Pebble prefers manual compactions to its own, so a single large
@@ -34,9 +36,7 @@ func (p Pebble) Purge(ctx context.Context) (cost int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	select {
-	case <-flushed:
-	case <-ctx.Done():
+	if !chans.Await(ctx, flushed) {
 		return 0, context.Cause(ctx)
 	}
 	if err := p.FS.removeRetired(p.Dir); err != nil {

@@ -40,9 +40,7 @@ func (s *Schedule) Deleted() { chans.Notify(s.pending) }
 func (s *Schedule) Run(ctx context.Context, logger *slog.Logger, purge func(context.Context) (cost int64, err error)) {
 	var earliest time.Time
 	for failing := false; ; {
-		select {
-		case <-s.pending:
-		case <-ctx.Done():
+		if !chans.Await(ctx, s.pending) {
 			return
 		}
 		if !ctxtime.Sleep(ctx, max(Delay, time.Until(earliest))) {

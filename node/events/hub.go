@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -127,10 +128,7 @@ func (h *Hub) End(ctx context.Context, id job.ID, e Event) (confirmed bool) {
 		if sh.markTimedOut(t) {
 			break
 		}
-		select {
-		case <-settled:
-		case <-ctx.Done():
-		}
+		chans.Await(ctx, settled)
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -45,7 +46,7 @@ func (g *Giver) drainUnfinished(ctx context.Context, settled <-chan struct{}, st
 	var skipped peerSet
 	var inherited map[job.ID]bool
 	for wait := firstPause; ; wait = backoff.Next(wait, firstPause, maxPause) {
-		last := isClosed(settled)
+		last := chans.Poll(settled)
 		p := newPass(g, &skipped)
 		p.inherited, p.first = inherited, inherited == nil
 		err := p.run(ctx)
@@ -74,15 +75,6 @@ func (g *Giver) drainUnfinished(ctx context.Context, settled <-chan struct{}, st
 		case last || !await(ctx, settled):
 			return r, nil
 		}
-	}
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
 	}
 }
 

@@ -60,10 +60,8 @@ func (c *lineConn) readFrom(in io.Reader) error {
 		if err := c.receive(line); err != nil {
 			return err
 		}
-		select {
-		case <-c.closed:
+		if chans.Poll(c.closed) {
 			return nil
-		default:
 		}
 		if errors.Is(err, io.EOF) {
 			return nil

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 // counts holds the running totals of a queue, so that reading them needs no scan. Each changes under the lock of the affected
@@ -71,9 +73,7 @@ func (c *counts) waitIdle(ctx context.Context) error {
 		if c.active.Load() <= 0 {
 			return nil
 		}
-		select {
-		case <-idled:
-		case <-ctx.Done():
+		if !chans.Await(ctx, idled) {
 			return ctx.Err()
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -189,10 +190,7 @@ func (r *Region) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		list := r.waiting.first()
 		if len(list) == 0 {
-			select {
-			case <-ctx.Done():
-			case <-r.waiting.more:
-			}
+			chans.Await(ctx, r.waiting.more)
 			continue
 		}
 		if err := r.record(ctx, list); err != nil {

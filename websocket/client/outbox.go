@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
@@ -35,10 +36,8 @@ func newOutbox(size int) *outbox {
 
 // add waits for room and appends a command. It ignores an ID that is already queued, as the node would.
 func (o *outbox) add(ctx context.Context, closed <-chan struct{}, id string, message []byte) error {
-	select {
-	case <-closed:
+	if chans.Poll(closed) {
 		return ErrClosed
-	default:
 	}
 	select {
 	case o.slots <- struct{}{}:
@@ -60,10 +59,7 @@ func (o *outbox) add(ctx context.Context, closed <-chan struct{}, id string, mes
 }
 
 func (o *outbox) wakeWriter() {
-	select {
-	case o.added <- struct{}{}:
-	default:
-	}
+	chans.Notify(o.added)
 }
 
 // rewind makes the writer start again at the oldest command. It returns everSent and relayed.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
@@ -77,10 +78,7 @@ func (o *outbox) writeTo(ctx context.Context, conn *websocket.Conn) {
 	for ctx.Err() == nil {
 		message, found := o.next()
 		if !found {
-			select {
-			case <-o.added:
-			case <-ctx.Done():
-			}
+			chans.Await(ctx, o.added)
 			continue
 		}
 		// A canceled write would drop the connection without a close frame.

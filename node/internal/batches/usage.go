@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches/space"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -48,10 +49,7 @@ func (s *Service) refreshUsage(ctx context.Context, wait bool) {
 	counting, wait := u.counting, wait || !u.counted
 	u.mu.Unlock()
 	if wait && counting != nil {
-		select {
-		case <-counting:
-		case <-ctx.Done():
-		}
+		chans.Await(ctx, counting)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"io"
 	"net/http"
 	"sync"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 // Handler serves the API in process. It tracks its requests, because the node's http.Server does not see them.
@@ -60,10 +62,7 @@ func (h *Handler) enter() http.Handler {
 
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	select {
-	case <-h.started:
-	case <-r.Context().Done():
-	}
+	chans.Await(r.Context(), h.started)
 	api := h.enter()
 	if api == nil {
 		w.Header().Set("Content-Type", "application/json")

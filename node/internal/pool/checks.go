@@ -128,10 +128,8 @@ func (r *Registry) runChecks(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for {
-		select {
-		case <-ctx.Done():
+		if !chans.Await(ctx, r.checksDue) {
 			return
-		case <-r.checksDue:
 		}
 		r.startChecks(ctx, &wg)
 	}

@@ -120,9 +120,7 @@ func (r *Registry) Discover(ctx context.Context, lookup LookupIP) {
 				group.Go(func() { run(hostCtx, host.host, lookup) })
 			}
 		}
-		select {
-		case <-r.dns.changed:
-		case <-ctx.Done():
+		if !chans.Await(ctx, r.dns.changed) {
 			return
 		}
 	}

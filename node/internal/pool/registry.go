@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
@@ -235,10 +236,8 @@ func (r *Registry) evict(id string, p *pool, memberID, reason string) {
 
 // Run sweeps the pools and checks their static members until ctx ends. It starts its timer only when the first member registers.
 func (r *Registry) Run(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
+	if !chans.Await(ctx, r.inUse) {
 		return nil
-	case <-r.inUse:
 	}
 	var checks sync.WaitGroup
 	defer checks.Wait()

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 // Requests tracks the requests to routes, including those that are forwarded, so that a shutdown can wait for them. The zero
@@ -87,10 +89,7 @@ func (q *Requests) AwaitStop(ctx context.Context) {
 	if stopped == nil {
 		return
 	}
-	select {
-	case <-stopped:
-	case <-ctx.Done():
-	}
+	chans.Await(ctx, stopped)
 }
 
 // StopWeb rejects the web requests that wait for an attempt, now and from now on.

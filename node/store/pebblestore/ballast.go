@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 const (
@@ -65,7 +67,7 @@ func (b *ballast) release() bool {
 		return false
 	}
 	b.released.Store(true)
-	signal(b.wake)
+	chans.Notify(b.wake)
 	b.logger.Warn(msgDiskFull)
 	err := b.remove(ballastWork)
 	if err != nil {

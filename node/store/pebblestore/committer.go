@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/purge"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -90,7 +91,7 @@ func (c *committer) stop() {
 	c.done.Wait()
 }
 
-func (c *committer) signal() { signal(c.wake) }
+func (c *committer) signal() { chans.Notify(c.wake) }
 
 func (c *committer) submit(ctx context.Context, ch *change) error {
 	if ctx.Err() != nil {

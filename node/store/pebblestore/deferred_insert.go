@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -27,7 +28,7 @@ func (s *Store) deferInsert(j *job.Job, first attempt) store.Inserted {
 	open := first.open(job.Entry{Lane: j.Lane(), Order: s.committer.takeSeqs(1), ID: j.ID}, j.Deadline)
 	open.unwritten = j
 	s.attempts.set(open)
-	signal(s.attempts.deferred)
+	chans.Notify(s.attempts.deferred)
 	return store.Inserted{Entry: open.entry, Durability: store.Flush}
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -71,7 +72,7 @@ func (s *Store) deleteJobs(ctx context.Context, entries []expiryEntry) (int, err
 		return 0, s.abort(c, err)
 	}
 	_, err = s.commit(ctx, c)
-	signal(s.reclaimer.wake)
+	chans.Notify(s.reclaimer.wake)
 	return len(list), err
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/bits-and-blooms/bloom/v3"
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -57,7 +58,7 @@ func (f *keyFilter) add(key job.KeyHash) {
 	}
 	f.current.Add(key[:])
 	if f.remaining--; f.remaining == 0 {
-		signal(f.rebuild)
+		chans.Notify(f.rebuild)
 	}
 }
 

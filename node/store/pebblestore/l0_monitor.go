@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 const (
@@ -36,7 +38,7 @@ func newL0Monitor(logger *slog.Logger) *l0Monitor {
 // compactionFailed records that a compaction ran out of space.
 func (l *l0Monitor) compactionFailed() {
 	l.last.Store(time.Now().UnixMilli())
-	signal(l.wake)
+	chans.Notify(l.wake)
 }
 
 // watch polls the number of L0 sublevels while compactions are running out of space. It returns when closing is closed.

@@ -26,6 +26,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/private"
 	"github.com/aquifer-fleet/aquifer/internal/purge"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -222,12 +223,12 @@ func (s *Store) start() {
 	s.wal.setOnSyncFailure(s.committer.requestFlush)
 	if !s.volume.ballast.allocate() {
 		s.volume.logger.Warn(msgDiskFull)
-		signal(s.volume.ballast.wake)
+		chans.Notify(s.volume.ballast.wake)
 	}
 	s.background.Go(func() { s.volume.ballast.watch(s.closing) })
 	s.readers.Go(func() { s.volume.l0.watch(s.closing, s.countSublevels) })
 	s.readers.Go(s.rebuildFilterLoop)
-	signal(s.reclaimer.wake) // the previous process may have left garbage
+	chans.Notify(s.reclaimer.wake) // the previous process may have left garbage
 	s.readers.Go(s.reclaim)
 	s.readers.Go(s.purgeLoop)
 	s.readers.Go(s.writeDeferredLoop)
@@ -297,10 +298,5 @@ func (s *Store) Failed() <-chan struct{} { return s.volume.failed }
 func (s *Store) Full() bool { return s.volume.full() }
 
 func (s *Store) isClosing() bool {
-	select {
-	case <-s.closing:
-		return true
-	default:
-		return false
-	}
+	return chans.Poll(s.closing)
 }

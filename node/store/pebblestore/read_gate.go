@@ -1,6 +1,10 @@
 package pebblestore
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
+)
 
 // readGate counts active readers and rejects new ones once it is closed. Unlike a read lock, it never blocks a reader. A reader
 // can therefore enter a second time while another goroutine is closing the gate.
@@ -30,7 +34,7 @@ func (g *readGate) enter() bool {
 
 func (g *readGate) leave() {
 	if g.state.Add(-1) >= gateClosed {
-		signal(g.exited)
+		chans.Notify(g.exited)
 	}
 }
 

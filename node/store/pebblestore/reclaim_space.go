@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
@@ -35,10 +36,8 @@ func (s *Store) reclaim() {
 	ctx, cancel := s.untilClosing(context.Background())
 	defer cancel()
 	for pause := reclaimPause; ; {
-		select {
-		case <-ctx.Done():
+		if !chans.Await(ctx, s.reclaimer.wake) {
 			return
-		case <-s.reclaimer.wake:
 		}
 		for again := true; again; {
 			if !ctxtime.Sleep(ctx, pause) {

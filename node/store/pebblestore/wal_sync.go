@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -110,7 +111,7 @@ func (l *walSyncer) markDirty(f *walFile) {
 	}
 	f.dirtySince = time.Now()
 	l.dirty[f] = struct{}{}
-	signal(l.wake)
+	chans.Notify(l.wake)
 }
 
 // sync syncs one file. If that fails, it fails the store in sync mode and marks the file as failed in flush mode.
@@ -281,7 +282,7 @@ func (l *walSyncer) await(changes []*change) {
 	ended := l.ended
 	if !ended {
 		l.waiters = append(l.waiters, changes...)
-		signal(l.urgent)
+		chans.Notify(l.urgent)
 	}
 	l.mu.Unlock()
 	if !ended {
@@ -322,11 +323,4 @@ func (l *walSyncer) diskLag(now time.Time) time.Duration {
 		}
 	}
 	return lag
-}
-
-func signal(ch chan<- struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }

@@ -9,6 +9,7 @@ import (
 
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -21,10 +22,8 @@ const (
 
 // acquire takes a one-slot semaphore, unless the store is closing or ctx has ended.
 func (s *Store) acquire(ctx context.Context, lock chan<- struct{}) error {
-	select {
-	case <-s.closing:
+	if chans.Poll(s.closing) {
 		return store.ErrClosed
-	default:
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 // progressSyncInterval is how long job progress may stay unsynced in sync mode.
@@ -58,10 +60,7 @@ func (w *walSyncer) committed() {
 	w.commits++
 	if w.waitingSince.IsZero() {
 		w.waitingSince = time.Now()
-		select {
-		case w.wake <- struct{}{}:
-		default:
-		}
+		chans.Notify(w.wake)
 	}
 }
 

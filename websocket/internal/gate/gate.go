@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 const (
@@ -77,10 +79,8 @@ func (g *Gate) enter(ctx context.Context) error {
 		case <-time.After(left):
 		}
 		g.mu.Lock()
-		select {
-		case <-permit:
+		if chans.Poll(permit) {
 			return nil
-		default:
 		}
 		if err := ctx.Err(); err != nil {
 			return err

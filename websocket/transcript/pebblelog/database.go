@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/failstop"
 	"github.com/aquifer-fleet/aquifer/internal/private"
 	"github.com/aquifer-fleet/aquifer/internal/purge"
@@ -82,10 +83,7 @@ func openDatabase(cfg Config) (*database, error) {
 func (d *database) purgeLoop(logger *slog.Logger, files purge.Pebble) {
 	d.purges.Run(d.lifetime, logger, func(ctx context.Context) (int64, error) {
 		cost, err := files.Purge(ctx)
-		select {
-		case d.purged <- struct{}{}:
-		default:
-		}
+		chans.Notify(d.purged)
 		return cost, err
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
@@ -99,10 +100,7 @@ func lostTail(s *session) {
 func watching(s *session) {
 	woken := make(chan struct{}, 1)
 	stop := s.store.Watch(s.id, "follower", func() {
-		select {
-		case woken <- struct{}{}:
-		default:
-		}
+		chans.Notify(woken)
 	})
 	defer stop()
 	for range 20 {

@@ -12,6 +12,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
@@ -26,18 +27,13 @@ const (
 
 // requestReclaim starts a pass, or another after the one that is running.
 func (s *Store) requestReclaim() {
-	select {
-	case s.short <- struct{}{}:
-	default:
-	}
+	chans.Notify(s.short)
 }
 
 // runReclaim frees memory on request until ctx ends.
 func (s *Store) runReclaim(ctx context.Context) {
 	for {
-		select {
-		case <-s.short:
-		case <-ctx.Done():
+		if !chans.Await(ctx, s.short) {
 			return
 		}
 		began := time.Now()

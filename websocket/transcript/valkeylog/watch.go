@@ -10,6 +10,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
@@ -89,10 +90,7 @@ func (sh *shard) edit(channel string, change func([]*watcher) []*watcher) {
 
 func (sh *shard) markChanged(channel string) {
 	sh.changed[channel] = struct{}{}
-	select {
-	case sh.pending <- struct{}{}:
-	default:
-	}
+	chans.Notify(sh.pending)
 }
 
 func (sh *shard) each(channel string, f func(*watcher)) {
@@ -133,9 +131,7 @@ func (sh *shard) onMessage(m valkey.PubSubMessage) {
 
 func (sh *shard) run(ctx context.Context) {
 	for {
-		select {
-		case <-sh.pending:
-		case <-ctx.Done():
+		if !chans.Await(ctx, sh.pending) {
 			return
 		}
 		sh.serve(ctx)

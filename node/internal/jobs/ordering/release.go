@@ -37,10 +37,8 @@ func (s *Sequencer) Run(ctx context.Context) error {
 	running.Go(func() { s.serve(ctx, &s.foreground) })
 	running.Go(func() { s.serve(ctx, &s.background) })
 	for {
-		select {
-		case <-ctx.Done():
+		if !chans.Await(ctx, s.newWatch) {
 			return nil
-		case <-s.newWatch:
 		}
 		s.update(func() {
 			for h, w := range s.watches {
@@ -59,10 +57,8 @@ func (s *Sequencer) serve(ctx context.Context, q *workQueue) {
 	work, started := make(chan *keyState), 0
 	defer close(work)
 	for {
-		select {
-		case <-ctx.Done():
+		if !chans.Await(ctx, q.signal) {
 			return
-		case <-q.signal:
 		}
 		s.mu.Lock()
 		ready := q.ready

@@ -42,10 +42,7 @@ func (s *Service) AwaitJoin(ctx context.Context) {
 	if s == nil || !s.starting.Load() {
 		return
 	}
-	select {
-	case <-s.joined:
-	case <-ctx.Done():
-	}
+	chans.Await(ctx, s.joined)
 }
 
 // Holds reports whether a host's jobs must wait, because the node may have missed its pause. A node that has not found its cluster

@@ -6,16 +6,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // Await returns once the node has asked the other members for their tables, or ctx has ended.
 func (t *Table) Await(ctx context.Context) {
-	select {
-	case <-t.learned:
-	case <-ctx.Done():
-	}
+	chans.Await(ctx, t.learned)
 }
 
 // Away returns the members that may hold data, other than the present ones.

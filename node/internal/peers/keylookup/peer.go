@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 const (
@@ -244,8 +246,5 @@ func (p *peer) isOneWay() bool {
 }
 
 func (p *peer) requestProbe() {
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
+	chans.Notify(p.wake)
 }

@@ -1,6 +1,10 @@
 package membership
 
-import "context"
+import (
+	"context"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
+)
 
 // AwaitMembers returns once the member list is reliable, or ctx has ended.
 func (c *Cluster) AwaitMembers(ctx context.Context) {
@@ -9,9 +13,6 @@ func (c *Cluster) AwaitMembers(ctx context.Context) {
 		if c.source.view.Roster().Unsettled == nil {
 			return
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		chans.Await(ctx, changed)
 	}
 }

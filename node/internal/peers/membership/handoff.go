@@ -139,9 +139,7 @@ func (h *Handoff) Resume(ctx context.Context) error {
 		if err := h.sender.Resume(ctx); err != nil {
 			return err
 		}
-		select {
-		case <-h.doubts:
-		case <-ctx.Done():
+		if !chans.Await(ctx, h.doubts) {
 			return nil
 		}
 	}

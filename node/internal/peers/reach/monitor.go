@@ -153,12 +153,10 @@ func (s *suspect) await(ctx context.Context) bool {
 	if s == nil {
 		return false
 	}
-	select {
-	case <-s.checked:
-		return true
-	case <-ctx.Done():
+	if !chans.Await(ctx, s.checked) {
 		return false
 	}
+	return true
 }
 
 // watch checks an address for as long as it fails and is in use.

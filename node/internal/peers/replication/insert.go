@@ -187,10 +187,7 @@ func (in *inserter) await(ctx context.Context) {
 	inserts := slices.Collect(maps.Values(in.keys))
 	in.mu.Unlock()
 	for _, done := range inserts {
-		select {
-		case <-done:
-		case <-ctx.Done():
-		}
+		chans.Await(ctx, done)
 	}
 }
 

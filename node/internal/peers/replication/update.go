@@ -112,9 +112,7 @@ func (u *updater) countMissing() int {
 // updateLoop sends the changes until ctx ends.
 func (r *Replicator) updateLoop(ctx context.Context) {
 	for {
-		select {
-		case <-r.updater.wake:
-		case <-ctx.Done():
+		if !chans.Await(ctx, r.updater.wake) {
 			return
 		}
 		for pause := updateDelay; ctxtime.Sleep(ctx, pause); pause = r.interval() / 5 {

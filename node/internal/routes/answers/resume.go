@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 )
 
@@ -86,10 +87,8 @@ func (a *Answer) beginResume() (*relay.Kept, Rest, error) {
 
 // Join waits for the response on behalf of a repeated request. The caller must close it. The error may be that of the first request.
 func (a *Answer) Join(ctx context.Context) (*relay.Response, error) {
-	select {
-	case <-ctx.Done():
+	if !chans.Await(ctx, a.decided) {
 		return nil, ctx.Err()
-	case <-a.decided:
 	}
 	if a.failure != nil && !errors.Is(a.failure, context.Canceled) {
 		return nil, a.failure

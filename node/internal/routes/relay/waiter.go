@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/worker"
@@ -120,10 +121,7 @@ func (w *Waiter) detach() {
 }
 
 func (w *Waiter) notify() {
-	select {
-	case w.changed <- struct{}{}:
-	default:
-	}
+	chans.Notify(w.changed)
 }
 
 // Changed has a token if State may have changed.

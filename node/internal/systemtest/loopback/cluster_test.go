@@ -16,6 +16,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node"
 )
 
@@ -153,7 +154,7 @@ func TestAClusterLosesItsValkey(t *testing.T) {
 			got := nodes[i%2].do(http.MethodPost, "/jobs", body)
 			for try := 0; got.code == http.StatusServiceUnavailable && try < 200; try++ {
 				refused++
-				time.Sleep(100 * time.Millisecond)
+				ctxtime.Sleep(t.Context(), 100*time.Millisecond)
 				got = nodes[i%2].do(http.MethodPost, "/jobs", body)
 			}
 			if got.code != http.StatusCreated {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/buffers"
 )
 
@@ -53,9 +54,7 @@ func (r *Reader) Next(ctx context.Context) ([]byte, error) {
 		if p, err := r.tryNext(); len(p) > 0 || err != nil {
 			return p, err
 		}
-		select {
-		case <-r.readable:
-		case <-ctx.Done():
+		if !chans.Await(ctx, r.readable) {
 			return nil, ctx.Err()
 		}
 	}

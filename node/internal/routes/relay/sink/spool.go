@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/buffers"
 )
@@ -169,7 +170,7 @@ func (s *Spool) End(err error) {
 
 func (s *Spool) notifyReaders() {
 	for _, r := range s.readers {
-		notify(r.readable)
+		chans.Notify(r.readable)
 	}
 }
 
@@ -201,13 +202,5 @@ func (s *Spool) trim() {
 	excess := min(s.reserved, max(int64(len(s.mem))-Window, 0))
 	s.budget.Release(s.reserved - excess)
 	s.reserved = excess
-	notify(s.writable)
-}
-
-// notify does nothing if c is nil.
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	chans.Notify(s.writable)
 }
