@@ -50,12 +50,16 @@ func TestReferenceIsGenerated(t *testing.T) {
 	}
 }
 
-// Every AQUIFER_ variable that the reference mentions exists.
+// Every AQUIFER_ variable that the reference mentions exists, except for those that the migration guide lists as missing.
 func TestReferenceNamesOptionsThatExist(t *testing.T) {
 	option := regexp.MustCompile(`AQUIFER_[A-Z_]*[A-Z]`)
 	known := append(option.FindAllString(Reference(), -1), "AQUIFER_SERVER", "AQUIFER_TOKEN", "AQUIFER_IMAGE") // read by clients and Compose
+	missing := []string{"AQUIFER_WS_EXPORT", "AQUIFER_RECOVERY_PAGE_SIZE"}
 	for _, page := range manual() {
 		for _, name := range option.FindAllString(readPage(t, page), -1) {
+			if page == "guides/migrate.md" && slices.Contains(missing, name) {
+				continue
+			}
 			if !slices.Contains(known, name) {
 				t.Errorf("docs/%s: there is no setting %s", page, name)
 			}
