@@ -202,7 +202,10 @@ func (w *peerWiring) startReplication(ctx context.Context) error {
 	if w.storage.replicator == nil {
 		return nil
 	}
-	node := replication.Node{Taker: w.taker, Withdraw: w.withdraw, Scheduler: w.jobs.scheduler, Draining: w.draining.Load}
+	node := replication.Node{
+		Take: w.taker.Take, Room: w.taker.Room, Release: w.taker.Lines.Release, Left: w.taker.Lines.Left,
+		Withdraw: w.withdraw, Scheduler: w.jobs.scheduler, Draining: w.draining.Load,
+	}
 	if w.cluster != nil {
 		node.Owner, node.Peers, node.Announce = w.cluster.OwnerOfJob, w.cluster, w.keys.Announce
 	}

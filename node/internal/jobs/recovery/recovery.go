@@ -9,15 +9,20 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
+// Queue is the part of *queue.Queue that recovery fills.
+type Queue interface {
+	Restore(e job.Entry)
+	RestoreWaiting(l job.Lane, id job.ID)
+}
+
 // Config names the store to read and the queues to fill.
 type Config struct {
 	Store          store.Store
-	Jobs, Webhooks *queue.Queue
+	Jobs, Webhooks Queue
 	// FailedTTL is how long a job is kept if recovery has to fail it.
 	FailedTTL time.Duration
 	// Tracer records the jobs that recovery fails. It is nil if tracing is off.
@@ -122,7 +127,7 @@ func (c Config) recordCrash(ctx context.Context, i store.Interrupted) error {
 	return err
 }
 
-func (c Config) restoreQueue(ctx context.Context, kind job.Line, q *queue.Queue) (int, error) {
+func (c Config) restoreQueue(ctx context.Context, kind job.Line, q Queue) (int, error) {
 	n := 0
 	for e, err := range c.Store.Waiting(ctx, kind) {
 		if err != nil {

@@ -124,7 +124,7 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[s
 		r.node.Announce(ctx, slices.Concat(finished, work))
 	}
 	if len(finished) > 0 {
-		if err = r.node.Taker.Room(finishedBytes); err == nil {
+		if err = r.node.Room(finishedBytes); err == nil {
 			_, err = r.cfg.Local.Import(ctx, finished)
 		}
 	}
@@ -141,7 +141,7 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[s
 // adoptWork stores and queues jobs with work left. It returns the jobs that the store has not adopted, and adds those to gone that
 // have expired or were handed off.
 func (r *Replicator) adoptWork(ctx context.Context, work []store.Handed, bytes int64, gone []job.ID) (others, _ []job.ID, err error) {
-	verdicts, err := r.node.Taker.Take(ctx, work, bytes)
+	verdicts, err := r.node.Take(ctx, work, bytes)
 	if err != nil {
 		return nil, nil, err
 	}

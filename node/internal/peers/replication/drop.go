@@ -84,7 +84,7 @@ func (d *drop) apply(ctx context.Context, page []string) error {
 	}
 	for _, h := range offered {
 		if settled = append(settled, h.Job.ID.String(), versions[h.Job.ID]); d.serving {
-			d.node.Taker.Lines.Release(h)
+			d.node.Release(h)
 		}
 		d.updater.copied(h.Job.ID)
 		delete(d.undropped, h.Job.ID)
@@ -141,7 +141,7 @@ func (d *drop) deleteIfElsewhere(ctx context.Context, id job.ID) error {
 }
 
 func (d *drop) forget(ctx context.Context, peer string, work []store.Handed) error {
-	if left := d.node.Taker.Lines.Left; left != nil && d.serving {
+	if left := d.node.Left; left != nil && d.serving {
 		defer left(work)
 	}
 	return d.cfg.Local.Forget(ctx, peer, work)

@@ -65,8 +65,12 @@ type Config struct {
 
 // Node holds the parts of the node that are built on top of the replicated store.
 type Node struct {
-	// Taker stores and queues adopted jobs. It is shared with the handoff, so that the two cannot add a job at the same time.
-	Taker *handoff.Taker
+	// Take and Room belong to the handoff's Taker, so that a takeover and a handoff cannot add a job at the same time.
+	Take func(ctx context.Context, work []store.Handed, bytes int64) ([]handoff.Verdict, error)
+	Room func(bytes int64) error
+	// Release and Left are those of handoff.Lines.
+	Release func(h store.Handed)
+	Left    func(work []store.Handed)
 	// Withdraw keeps a waiting job from starting, and returns false if it is too late.
 	Withdraw func(h store.Handed) bool
 	// Scheduler is locked for a job while the job is dropped.

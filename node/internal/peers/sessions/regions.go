@@ -14,7 +14,7 @@ import (
 // OtherRegions implements Regions.
 type OtherRegions struct {
 	exchange.Regions
-	Failover *failover.Service
+	Failover interface{ DrainedTo() string }
 	Moves    *failover.Records
 	Signer   cluster.Seal
 	TTL      time.Duration // of transcripts

@@ -5,9 +5,17 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
+// Queue is the part of *queue.Queue that a report reads.
+type Queue interface {
+	Users() int
+	Names() []string
+	Tenant(tenant job.Tenant) (backlog int, others bool)
+	Loads(see func(queue.Load))
+}
+
 // Users returns the number of users with unfinished jobs or pending webhooks. Users does not read the store, so a tenant that was
 // recovered from disk may count as a user of its own. See queue.Queue.Users.
-func Users(jobs, webhooks *queue.Queue) int {
+func Users(jobs, webhooks Queue) int {
 	withWebhooks := webhooks.Users()
 	if withWebhooks == 0 {
 		return jobs.Users()
@@ -22,7 +30,7 @@ func Users(jobs, webhooks *queue.Queue) int {
 }
 
 // FullestTarget returns the backlog of the target that is closest to its limit. limit applies unless a target has set its own.
-func FullestTarget(jobs *queue.Queue, limit int) (fullest Usage) {
+func FullestTarget(jobs Queue, limit int) (fullest Usage) {
 	jobs.Loads(func(l queue.Load) {
 		u := Usage{Used: int64(l.TargetBacklog - l.BatchBacklog), Limit: int64(limit)}
 		if l.MaxBacklog.Given() {
