@@ -89,7 +89,7 @@ func (w *peerWiring) censusFeature(self *atomic.Pointer[census.Entry]) feature {
 		t.Flush(ctx)
 	}
 	return feature{
-		Name: "census", Run: t.Run, Configure: func(c *api.Config) { w.configureCensus(c) },
+		Name: "census", Run: t.Run, Configure: w.configureCensus,
 		Routes: []mux.Route{
 			{Pattern: "POST " + census.Path, Access: mux.Peer, Handler: t},
 			{Pattern: "POST " + census.ListPath, Access: mux.Peer, Handler: http.HandlerFunc(t.ServeList)},
@@ -100,7 +100,7 @@ func (w *peerWiring) censusFeature(self *atomic.Pointer[census.Entry]) feature {
 			announced := chans.Go(func() { t.Flush(ctx) })
 			return func() { cancel(); <-announced }
 		},
-		// Members that stop together would miss the report from stop, because their ports are closed by then.
+		// Members that stop together would miss the report from Stop, because their ports are closed by then.
 		Closing: func(ctx context.Context, closeIfIdle func() bool) {
 			if ctx.Err() != nil || !t.AllLeaving() || t.Self().Jobs > 0 || !closeIfIdle() {
 				return

@@ -14,7 +14,7 @@ func Go(do func()) <-chan struct{} {
 	return done
 }
 
-// Await waits until done is closed or has a signal, or ctx ends, and reports whether it was done.
+// Await waits until done is closed or has a signal. It returns false if ctx ends first.
 func Await(ctx context.Context, done <-chan struct{}) bool {
 	select {
 	case <-done:

@@ -1,7 +1,7 @@
 // Package chans has operations on channels that carry only a signal.
 package chans
 
-// Notify signals c, which must have a capacity of 1. It does nothing if a signal is already pending.
+// Notify signals c, which must have a buffer. It does nothing if c is full or nil.
 func Notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

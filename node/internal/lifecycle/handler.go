@@ -11,7 +11,7 @@ import (
 
 // Handler serves the API in process. It tracks its requests, because the node's http.Server does not see them.
 type Handler struct {
-	started   chan struct{} // Closed when the node has started or has failed to start
+	started   chan struct{} // closed when the node has started or has failed to start
 	startOnce sync.Once
 
 	// aborted is cancelled to abort the requests in progress.

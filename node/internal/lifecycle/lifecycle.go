@@ -57,7 +57,7 @@ type Node struct {
 	Cluster        *membership.Cluster     // nil without a cluster
 	Membership     *sync.WaitGroup         // done once the node has left its cluster
 	Handoff        *membership.Handoff     // nil without handoff
-	Holds          *handoff.Holds          // likewise
+	Holds          *handoff.Holds          // nil unless jobs move to other nodes
 	Replicator     *replication.Replicator // nil without replication
 	Superseded     context.Context         // ends when another process has started with this node's ID
 	ShareUserLoads func(deadline time.Time)

@@ -103,7 +103,7 @@ func (n *Node) closePort(ctx context.Context, workEnded, featuresEnded <-chan st
 	})
 }
 
-// drainFeatures calls the features' drain hooks, and returns a function that waits for all of them. A second call does nothing.
+// drainFeatures calls the features' Drain hooks, and returns a function that waits for all of them. A second call does nothing.
 func (n *Node) drainFeatures(ctx context.Context) (wait func()) {
 	if n.drained {
 		return func() {}
@@ -125,7 +125,7 @@ func (n *Node) drainFeatures(ctx context.Context) (wait func()) {
 	}
 }
 
-// stopSteps returns the features' stop hooks as steps.
+// stopSteps returns the features' Stop hooks as steps.
 func (n *Node) stopSteps(deadline time.Time) (steps []step) {
 	for _, f := range slices.Backward(n.Features) {
 		if f.Stop != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
-// Queue is the part of *queue.Queue that recovery fills.
+// Queue is the part of *queue.Queue that recovery fills. That type would make this package compile its generic code.
 type Queue interface {
 	Restore(e job.Entry)
 	RestoreWaiting(l job.Lane, id job.ID)

@@ -153,10 +153,7 @@ func (s *suspect) await(ctx context.Context) bool {
 	if s == nil {
 		return false
 	}
-	if !chans.Await(ctx, s.checked) {
-		return false
-	}
-	return true
+	return chans.Await(ctx, s.checked)
 }
 
 // watch checks an address for as long as it fails and is in use.

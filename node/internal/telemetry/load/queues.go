@@ -5,7 +5,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
-// Queue is the part of *queue.Queue that a report reads.
+// Queue is the part of *queue.Queue that a report reads. That type would make this package compile its generic code.
 type Queue interface {
 	Users() int
 	Names() []string
