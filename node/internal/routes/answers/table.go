@@ -98,7 +98,7 @@ func (t *Table) Begin(ctx context.Context, q Request) (_ *Answer, repeat bool) {
 		return nil, false
 	}
 	a := &Answer{table: t, request: q, arrived: time.Now(), secretHash: q.ID, decided: make(chan struct{})}
-	a.ctx, a.cancel = context.WithCancel(context.WithoutCancel(ctx)) //nolint:fatcontext // derived once
+	a.ctx, a.cancel = context.WithCancel(context.WithoutCancel(ctx)) //nolint:fatcontext,nolintlint // derived once; only the older linter reports it
 	t.byID[q.ID] = a
 	return a, false
 }

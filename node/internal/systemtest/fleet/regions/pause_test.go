@@ -58,7 +58,7 @@ func TestRegionThatWasCutOffCatchesUpWithTheFleet(t *testing.T) {
 		setWithoutORD := func(paused bool) {
 			for _, n := range slices.Concat(w.ams, w.iad) {
 				w.Net.Cut(n.Machine, w.ord[0].Machine)
-				defer w.Net.Heal(n.Machine, w.ord[0].Machine) //nolint:revive // all links return after the command
+				defer w.Net.Heal(n.Machine, w.ord[0].Machine) //nolint:revive,nolintlint // all links return after the command; only the older linter reports it
 			}
 			time.Sleep(10 * time.Second)
 			w.setPaused(w.ams[1], client.ScopeFleet, paused, "ord")
