@@ -221,7 +221,8 @@ func (r *reader) follow(c command) {
 func (r *reader) shell(script string) (string, error) {
 	r.t.Helper()
 	// The prelude replaces go run, make and docker with stubs.
-	const prelude = `go() { shift 2; aquifer "$@"; }; make() { grep -q "^$1:" "$ROOT/Makefile"; }; ` +
+	const prelude = `go() { while [ "$1" != ./cmd/aquifer ]; do shift || return; done; shift; aquifer "$@"; }; ` +
+		`make() { grep -q "^$1:" "$ROOT/Makefile"; }; ` +
 		`docker() { curl -sf "$FLEET/$2/$3"; }; `
 	root, err := filepath.Abs("../..")
 	if err != nil {
