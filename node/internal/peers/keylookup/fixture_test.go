@@ -36,6 +36,7 @@ type testNode struct {
 	delay      atomic.Int64 // of each request to the node, as a time.Duration; a request that times out is lost
 	unreadable atomic.Bool  // the store fails
 	blocked    atomic.Bool  // connections to the node time out, and it counts as silent
+	noSockets  atomic.Bool  // the node's own requests fail for lack of a file descriptor
 	old        atomic.Bool  // the node behaves like a release without summaries
 	lookups    atomic.Int64 // requests for a key that the node has received
 
@@ -107,6 +108,9 @@ func (n *testNode) resume() { n.delay.Store(0) }
 func (n *testNode) PeerIDs() []string { return *n.view.Load() }
 
 func (n *testNode) Post(ctx context.Context, id, path string, body []byte) ([]byte, error) {
+	if n.noSockets.Load() {
+		return nil, syscall.EMFILE
+	}
 	to := n.network[id]
 	if to.blocked.Load() {
 		if liveness.KindOf(ctx) != liveness.Probe {

@@ -71,6 +71,39 @@ func TestHungPeerAffectsOnlyItsTenants(t *testing.T) {
 	}
 }
 
+// The peer's requests can reach the node again before the node's own probe has shown which tenants the peer has gained.
+func TestNodeThatHadNoSocketsFindsATenantThatItMissed(t *testing.T) {
+	held := keyOf("ada", "1")
+	for _, delay := range []time.Duration{0, 2 * announceTimeout} {
+		pair(t, func(_ *testing.T, a, b *testNode) {
+			a.noSockets.Store(true)
+			a.hang()
+			b.submit(held, "accepted", announceTimeout)
+			time.Sleep(2 * copyTTL)
+
+			a.resume()
+			time.Sleep(lookupTimeout + retryInterval) // for b's next probe
+			a.noSockets.Store(false)
+			b.delay.Store(int64(delay))
+			a.submit(held, "unknown", 0)
+
+			time.Sleep(retryInterval + delay)
+			a.submit(held, "duplicate", delay)
+			a.submit(keyOf("bob", "1"), "accepted", announceTimeout)
+		})
+	}
+}
+
+func TestNodeWithoutSocketsAcceptsKeysWhileItGetsAnnouncements(t *testing.T) {
+	pair(t, func(_ *testing.T, a, b *testNode) {
+		a.noSockets.Store(true)
+		b.submit(keyOf("ada", "1"), "accepted", 0)
+		time.Sleep(2 * copyTTL)
+		a.submit(keyOf("ada", "1"), "unknown", 0)
+		a.submit(keyOf("bob", "1"), "accepted", 0)
+	})
+}
+
 func TestSharedKeyIsATenantOfItsOwn(t *testing.T) {
 	shared := func(user, name string) job.Request {
 		return job.Request{UserID: user, KeyName: name, Scope: job.ScopeShared}

@@ -89,7 +89,7 @@ func (p *peer) stepFor(t tenant, announce bool, now time.Time) step {
 		return skip
 	case holds && p.health == silent:
 		return unknown
-	case p.unasked && now.Sub(p.contact.seenAt) > copyTTL: // this node may have missed its announcements
+	case p.outOfContactLocked(now):
 		return unknown
 	case holds:
 		return require
@@ -98,6 +98,11 @@ func (p *peer) stepFor(t tenant, announce bool, now time.Time) step {
 	default:
 		return skip
 	}
+}
+
+// outOfContactLocked reports whether this node can neither ask the peer nor rely on having received its announcements.
+func (p *peer) outOfContactLocked(now time.Time) bool {
+	return p.unasked && now.Sub(p.contact.seenAt) > copyTTL
 }
 
 func (p *peer) canHold(t tenant) bool {
@@ -207,6 +212,9 @@ func (p *peer) record(o outcome, probe bool, now time.Time) (before, after healt
 	defer p.mu.Unlock()
 	before, after = p.health, o.health
 	p.unasked, p.oneWay = o.unasked, p.oneWay && after != responsive
+	if p.outOfContactLocked(now) { // the peer's next request restores the contact, but not the missed announcements
+		p.tenants, p.at = nil, cursor{}
+	}
 	if before == responsive || before == down && !o.unsent || o.unasked {
 		p.failedAt, p.missed = now, 0
 	}
