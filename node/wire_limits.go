@@ -51,7 +51,7 @@ func (w *limitWiring) build(ctx context.Context) (err error) {
 	w.users = w.newUserPolicy()
 	w.policy, err = targets.LoadPolicy(ctx, targets.Config{
 		Targets: w.cfg.Targets.forPolicy(), Webhooks: w.cfg.Webhooks.forPolicy(), HintTTL: w.cfg.Pacing.HintTTL(), Idle: w.cfg.Pacing.Idle(),
-		Cooldown: w.cfg.cooldown(), Store: w.storage.store, Logger: w.deps.Logger,
+		BackoffMax: w.cfg.RetryMaxBackoff(), Cooldown: w.cfg.cooldown(), Store: w.storage.store, Logger: w.deps.Logger,
 	})
 	return err
 }

@@ -127,6 +127,9 @@ func formatWaiting(w *client.Waiting, reason string) string {
 	if w.DownSince != 0 {
 		text += fmt.Sprintf(" (since %s; jobs begin to fail at %s)", formatDate(w.DownSince), formatDate(w.HeldUntil))
 	}
+	if w.LastError != "" {
+		text += ", last error: " + printable(w.LastError)
+	}
 	if w.WaitsFor != "" {
 		text += ", behind job " + printable(w.WaitsFor)
 	}

@@ -24,7 +24,7 @@ func (a *agent) SendMessage(ctx context.Context, request *sdk.SendMessageRequest
 	if task.Status.State.Terminal() || request.Config != nil && request.Config.ReturnImmediately {
 		return task, nil
 	}
-	outcome, err := a.await(ctx, ref, func(any) {})
+	outcome, err := a.await(ctx, ref, agentrpc.WaitUnlessDown, func(any) {})
 	if err != nil {
 		return nil, err
 	}
@@ -163,13 +163,21 @@ func (a *agent) stream(ctx context.Context, ref taskRef, yield func(sdk.Event, e
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	open := true
-	outcome, err := a.await(ctx, ref, func(data any) {
-		if _, ok := data.(events.DispatchingData); ok && open {
-			if open = yield(sdk.NewStatusUpdateEvent(ref, sdk.TaskStateWorking, nil), nil); !open {
-				cancel()
-			}
+	working := func(message *sdk.Message) {
+		if open = open && yield(sdk.NewStatusUpdateEvent(ref, sdk.TaskStateWorking, message), nil); !open {
+			cancel()
 		}
-	})
+	}
+	progress := func(data any) {
+		if _, ok := data.(events.DispatchingData); ok {
+			working(nil)
+		}
+	}
+	outcome, err := a.await(ctx, ref, agentrpc.WaitUnlessDown, progress)
+	if err == nil && !outcome.Status.Ended() {
+		working(newTask(ref, outcome).Status.Message)
+		outcome, err = a.await(ctx, ref, agentrpc.Wait, func(any) {}) // a further update would erase the message
+	}
 	if !open {
 		return
 	}
@@ -187,11 +195,11 @@ func (a *agent) stream(ctx context.Context, ref taskRef, yield func(sdk.Event, e
 }
 
 // await waits for the outcome of a task. The error is an A2A error.
-func (a *agent) await(ctx context.Context, ref taskRef, progress func(data any)) (agentrpc.Outcome, error) {
+func (a *agent) await(ctx context.Context, ref taskRef, wait agentrpc.Waiter, progress func(data any)) (agentrpc.Outcome, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(a.stopping, cancel)()
-	outcome, err := agentrpc.Wait(ctx, a.host.Client, ref.jobID, agentrpc.MaxEventBytes, progress)
+	outcome, err := wait(ctx, a.host.Client, ref.jobID, agentrpc.MaxEventBytes, progress)
 	switch {
 	case err == nil:
 		return outcome, nil

@@ -85,6 +85,9 @@ func newTask(ref taskRef, o agentrpc.Outcome) *sdk.Task {
 		task.Status.Message = sdk.NewMessageForTask(sdk.MessageRoleAgent, info, dataPart(o))
 		task.Status.Message.ID = o.JobID // the message is the same at every read
 	default:
+		if o.TargetDown != "" {
+			task.Status.Message = sdk.NewMessageForTask(sdk.MessageRoleAgent, info, sdk.NewTextPart(o.TargetDown))
+		}
 	}
 	return task
 }

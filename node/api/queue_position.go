@@ -6,6 +6,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // Standing is a job's queue position and the reason why the job waits.
@@ -35,6 +36,7 @@ type waiting struct {
 	WaitsFor  string `json:"waits_for,omitempty"` // the first unfinished job of its order key
 	DownSince int64  `json:"down_since,omitzero"`
 	HeldUntil int64  `json:"held_until,omitzero"`
+	LastError string `json:"last_error,omitzero"`
 }
 
 // The reasons for waiting that this package sets or checks.
@@ -58,13 +60,16 @@ func (h *handler) waitingOf(ctx context.Context, s job.Snapshot) *waiting {
 		return h.orderOf(s.Job)
 	case st.Delayed():
 		return delayOf(s)
-	case st.DueAt != 0:
+	case st.DueAt != 0 && !mayReturnToHold(st):
 		return retryOf(st)
-	case st.Open():
+	case st.DueAt == 0 && st.Open():
 		return nil
 	}
 	at, ok, err := h.Standing(ctx, job.Entry{Lane: s.Job.Lane(), Order: st.Order, ID: s.Job.ID})
-	if err != nil || !ok {
+	switch {
+	case st.DueAt != 0 && at.For != forTargetDown:
+		return retryOf(st)
+	case st.DueAt == 0 && (err != nil || !ok):
 		return nil
 	}
 	w := &waiting{For: at.For, Position: at.Position, ETAMS: at.etaMS(), Since: at.Since.UnixMilli()}
@@ -72,9 +77,15 @@ func (h *handler) waitingOf(ctx context.Context, s job.Snapshot) *waiting {
 		w.Since = s.Job.CreatedAt
 	}
 	if at.For == forTargetDown {
-		w.DownSince, w.HeldUntil = at.Held.Since.UnixMilli(), at.Held.Until.UnixMilli()
+		w.DownSince, w.HeldUntil, w.LastError = at.Held.Since.UnixMilli(), at.Held.Until.UnixMilli(), at.Held.Error
 	}
 	return w
+}
+
+// mayReturnToHold reports whether a job's retry has the short delay after which held work waits in its queue again.
+func mayReturnToHold(st job.State) bool {
+	n := len(st.Attempts)
+	return n > 0 && !st.Attempts[n-1].Asked && st.Attempts[n-1].RetryWaitMS == pace.MinBackoff.Milliseconds()
 }
 
 // retryOf describes the wait of a job whose retry is scheduled.

@@ -71,6 +71,8 @@ type Waiting struct {
 	// DownSince is when the target went down, and HeldUntil when its jobs begin to fail, if For is "target_down". Both are Unix ms.
 	DownSince int64 `json:"down_since,omitzero"`
 	HeldUntil int64 `json:"held_until,omitzero"`
+	// LastError is then the latest failure at the target.
+	LastError string `json:"last_error,omitzero"`
 }
 
 // Attempt is one request to the target.

@@ -161,7 +161,7 @@ type Submission struct {
 	// Direct runs the job as a direct attempt, which bypasses the queue, if one is possible now. If it is nil, the job is
 	// always queued.
 	Direct queue.Runner
-	// Proxied sets job.Job.Direct even if the job is queued, which shows that its client waits on the job's stream.
+	// Proxied sets job.Job.Direct even if the job is queued.
 	Proxied bool
 	// DirectOnly rejects the job with ErrNotDirect if it cannot get a direct attempt.
 	DirectOnly bool

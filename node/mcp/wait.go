@@ -56,10 +56,10 @@ func (s *server) wait(ctx context.Context, request *sdk.CallToolRequest) (waitRe
 		// A wait that outlived its client would take the result from the job's webhook.
 		defer context.AfterFunc(httpCtx, cancel)()
 	}
-	outcome, err := agentrpc.Wait(waitCtx, s.node, args.JobID, maxBytes, progressReporter(waitCtx, request))
+	outcome, err := agentrpc.WaitUnlessDown(waitCtx, s.node, args.JobID, maxBytes, progressReporter(waitCtx, request))
 	switch {
 	case err == nil:
-		return waitResult{Outcome: outcome}, nil
+		return waitResult{Outcome: outcome, TimedOut: !outcome.Status.Ended()}, nil
 	case s.stopping.Err() != nil:
 		return waitResult{}, fault.New(fault.Draining, "the server is shutting down; the job is stored, so wait for it again later")
 	case errors.Is(waitCtx.Err(), context.DeadlineExceeded):

@@ -250,6 +250,7 @@ func backlogGauges() map[string]bool {
 		"aquifer_queue_lanes": true, "aquifer_queue_held_bytes": true, "aquifer_delayed_jobs": true,
 		"aquifer_target_backlog": true, "aquifer_tenant_backlog": true, "aquifer_handoff_jobs_in_doubt": true,
 		"aquifer_backlog_jobs": true, "aquifer_active_queues": true,
+		"aquifer_target_down_since_timestamp_seconds": true, "aquifer_target_held_until_timestamp_seconds": true,
 	}
 }
 

@@ -93,7 +93,7 @@ func (l *tenantQueue) reorder(now time.Time) {
 	if p := l.promoted; p != nil && p.plain != nil && p.plain.pass == l.target.pass && p == l.target.plain.offered {
 		return
 	}
-	l.promoted = nil
+	l.promoted = l.firstUntried()
 	if len(l.window) == 0 || l.outlasting(now) > 0 {
 		return
 	}

@@ -2,6 +2,9 @@ package queue
 
 import (
 	"cmp"
+	"math/rand/v2"
+	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -10,99 +13,122 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
-// Work with the default retries waits out an outage of its target. Only its Runner has read a job, so each job gets a permit first. If
-// hold.Outage does not admit it, it is suspended beside its tenant queue, and other work passes. It returns to its position for a
-// trial, or when the hold ends.
+// Work that has at least the default retries waits out an outage of its target. Only its Runner has read a job, so each job gets a
+// permit first. If hold.Outage does not admit it, it is suspended beside its tenant queue, and other work passes. It returns to its
+// position for a trial, or when the hold ends.
 
 const (
 	// maxHeldBesideWindows bounds the memory of an outage. Beyond it, held jobs count against their windows.
 	maxHeldBesideWindows = 10_000
 	// trialChoiceCost is about fifty times what hold.Outage.Next takes for each held job. It spaces the calls.
-	trialChoiceCost = 5 * time.Microsecond
-	// loggedOutage is the age at which an outage is logged. A flaky target has many shorter ones.
-	loggedOutage = 10 * time.Second
+	trialChoiceCost = 10 * time.Microsecond
 )
 
-// outage is the default hold of a target.
+// outage is the hold of a target.
 type outage struct {
 	hold.Outage[*Place]
-	active atomic.Bool // follows Holds, so that a healthy target's jobs take no lock
+	active atomic.Bool // the host is down or work is held; a healthy target's jobs then take no lock
 
-	latest           hold.Period // the current hold, or the part of the last one that was used
-	logged           bool
-	dueAt, checkedAt time.Time // the next and the last choice of a trial
-	addAgainAt       time.Time // spaces the calls of knownhosts.Set.Add
+	latest           hold.Period // the current hold of the whole host, or the part of the last one that was used
+	logged           hold.Period // zero unless the log has reported an outage that still lasts
+	dueAt, checkedAt time.Time   // the next and the last call of Next
+	addAgainAt       time.Time   // spaces the calls of knownhosts.Set.Add
+	silentSince      time.Time   // the start of the first failure or pause since the last response
+	workBytes        int64       // the average size of the work that has failed
 }
 
-// MayAttempt reports whether a job or a webhook, for which no client waits, may be sent now. If not, its target is down, and the
-// Runner must return Unsent.
+// MayAttempt reports whether a job or a webhook may be sent now. If not, its target is down, and the Runner must return Unsent. The
+// Runner does not call it for the call of a waiting client.
 func (t *Turn) MayAttempt(s *job.Snapshot) bool {
 	target := t.place.tenantQueue.target
 	o, line := &target.outage, target.q.cfg.Line
-	since, failure := earlierOutage(line, s)
-	if !o.active.Load() && since.IsZero() || !hasDefaultRetries(line, s.Job) {
+	t.path = pathHash(urlOf(line, s.Job))
+	if !o.active.Load() && !wasTried(line, s) || !isPatient(line, s.Job) {
 		return true
 	}
-	w := workOf(line, t.Entry, s)
+	w := t.work(s)
+	since, last := earlierOutage(line, s)
 	target.mu.Lock()
 	defer target.mu.Unlock()
 	now := time.Now()
-	o.Recall(w, failure, since, now)
+	o.Recall(w, last, since, now)
 	if !o.Admit(w, now) {
 		t.heldWork = new(w)
 	}
-	target.outageChanged(now)
-	target.schedule(now)
 	return t.heldWork == nil
 }
 
 // ReportFailure records the failure of an attempt that MayAttempt has allowed, before Release. If the work now waits for its target,
-// ReportFailure returns the start of the outage. An attempt is free if it did not connect then, or was rejected for exceeding the limit.
+// ReportFailure returns the start of that wait. The queue then applies the backoff, unless the target has asked for a wait. A free
+// attempt uses no retry. If a job's free first attempt proves to be its own fault, ReportFailure lowers s.State.Uncharged.
 func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorClass) (since time.Time, free bool) {
 	target := t.place.tenantQueue.target
 	if t.beyondLimit && isBusy(sig.Status) {
 		target.keepLimit()
 		return time.Time{}, true
 	}
-	o, line, failure := &target.outage, target.q.cfg.Line, failureOf(&sig, class)
-	if failure == hold.Inconclusive || !hasDefaultRetries(line, s.Job) {
+	o, line := &target.outage, target.q.cfg.Line
+	attempt := attemptOf(&sig, class, time.Since(t.slot.Started()))
+	if attempt.Failure == hold.Inconclusive || !isPatient(line, s.Job) {
 		return time.Time{}, false
 	}
-	w := workOf(line, t.Entry, s)
+	w := t.work(s)
 	target.mu.Lock()
 	defer target.mu.Unlock()
 	now := time.Now()
-	if known := target.q.cfg.KnownHosts; known != nil {
+	if known := target.q.cfg.KnownHosts; known != nil && !o.Known {
 		o.Known = known.Has(target.name)
 	}
-	o.Fail(w, failure, t.slot.Started(), now)
+	v := o.Fail(w, attempt, now, rand.Float64())
+	if v.ChargeFirst && s.State.Uncharged > 0 {
+		s.State.Uncharged--
+	}
+	o.workBytes += (storedSize(s) - o.workBytes) / int64(o.Len()+1)
 	target.outageChanged(now)
-	return o.Period(now).Since, o.Holds(now) && failure.Unsent()
+	return v.Held.Since, v.Free
 }
 
 // noteResponse ends the outage if any attempt, even a waiting client's, has got the server's own response.
 func (t *target) noteResponse(turn *Turn, s *pace.Signal, now time.Time) {
-	if s.Status == 0 || isUnavailable(s) {
-		return
+	o, started := &t.outage, cmp.Or(turn.slot.Started(), now)
+	responded := s.Status != 0 && failureOf(s, "", 0) == hold.Inconclusive
+	switch {
+	case responded:
+		o.silentSince = time.Time{}
+		if o.Respond(turn.Entry.ID, turn.path, started, now) {
+			t.outageChanged(now)
+		}
+	case s.Failed || s.Down:
+		o.silentSince = cmp.Or(o.silentSince, started)
 	}
-	t.outage.Respond(cmp.Or(turn.slot.Started(), now))
-	if known := t.q.cfg.KnownHosts; known != nil && now.After(t.outage.addAgainAt) {
-		t.outage.addAgainAt = now.Add(time.Hour)
-		known.Add(t.name)
+	if (responded || s.Status == http.StatusInternalServerError) && now.After(o.addAgainAt) {
+		o.Known, o.addAgainAt = true, now.Add(time.Hour)
+		if known := t.q.cfg.KnownHosts; known != nil {
+			known.Add(t.name)
+		}
 	}
 }
 
-// outageChanged makes the next call of schedule choose a trial.
+// maxBacklog returns the backlog limit that the target has asked for. It does not age while the target cannot repeat it.
+func (t *target) maxBacklog(now time.Time) (limit pace.Hint[int], until time.Time) {
+	at := cmp.Or(t.outage.silentSince, now)
+	if limit, until = t.pace.Budget().MaxBacklog(at); limit.Given() {
+		until = until.Add(now.Sub(at))
+	}
+	return limit, until
+}
+
+// outageChanged makes the next call of schedule look for held work that is due.
 func (t *target) outageChanged(now time.Time) {
-	if o := &t.outage; o.Holds(now) {
-		o.latest, o.dueAt = o.Period(now), now
+	o := &t.outage
+	if o.dueAt = now; o.Len() > 0 || o.Holds(now) {
 		o.active.Store(true)
 	}
 }
 
 // holdForOutage suspends a job that has just returned to its tenant queue. One that has gone to the disk gets another permit.
 func (t *target) holdForOutage(p *Place, w hold.Work, now time.Time) {
-	if inQueue := p.state == waiting || p.state == ordering; inQueue && t.outage.Holds(now) {
+	if inQueue := p.state == waiting || p.state == ordering; inQueue {
 		t.pace.Budget().Refund()
 		t.outage.Add(p, w)
 		p.tenantQueue.heldForOutage++
@@ -126,6 +152,15 @@ func (l *tenantQueue) windowLen() int {
 	return len(l.window) + int(l.heldForOutage)
 }
 
+// firstUntried returns the job that passes the retries before it, or nil. Retries yield while attempts fail, so that the release of
+// jobs that will fail again delays no other.
+func (l *tenantQueue) firstUntried() *Place {
+	if l.retries == 0 || int(l.retries) == len(l.window) || l.holdsCalls || !l.target.outage.Failing() {
+		return nil
+	}
+	return l.window[slices.IndexFunc(l.window, func(p *Place) bool { return !p.retry })]
+}
+
 // heldAhead counts the jobs of a tenant queue that wait for the end of an outage, and precede the given order.
 func (l *tenantQueue) heldAhead(order job.Order) (n int) {
 	if l.heldForOutage == 0 {
@@ -139,58 +174,50 @@ func (l *tenantQueue) heldAhead(order job.Order) (n int) {
 	return n
 }
 
-// checkOutage returns a job to its window if a trial is due, and all jobs if the hold has ended.
+// checkOutage returns the held jobs that are due to their windows. A node that stops sends no trials.
 func (t *target) checkOutage(now time.Time) {
 	o := &t.outage
-	if !o.Holds(now) {
-		t.endOutage(now)
-		return
+	if o.Len() > 0 && (t.q.cfg.Draining == nil || !t.q.cfg.Draining()) {
+		spaced := o.checkedAt.Add(time.Duration(o.Len()) * trialChoiceCost)
+		if !now.Before(o.dueAt) && !now.Before(spaced) {
+			ready, again := o.Next(now)
+			for _, p := range ready {
+				t.enqueue(p)
+			}
+			o.dueAt, o.checkedAt, spaced = again, now, now
+		}
+		t.arm(now, max(o.dueAt.Sub(now), spaced.Sub(now)))
 	}
-	if !o.logged && now.Sub(o.latest.Since) >= loggedOutage {
-		o.logged = true
-		t.q.cfg.Logger.Warn("target is down; holding its work", "line", t.q.cfg.Line.String(), "target", t.name, "until", o.latest.Until)
-	}
-	if o.Len() == 0 {
-		return
-	}
-	spaced := o.checkedAt.Add(time.Duration(o.Len()) * trialChoiceCost)
-	if wait := max(o.dueAt.Sub(now), spaced.Sub(now)); wait > 0 {
-		t.arm(now, wait)
-		return
-	}
-	trial, ok, again := o.Next(now)
-	if ok {
-		t.enqueue(trial)
-	}
-	o.dueAt, o.checkedAt = again, now
-	t.arm(now, again.Sub(now))
-}
-
-func (t *target) endOutage(now time.Time) {
-	o := &t.outage
-	expired := !now.Before(o.latest.Until)
-	if o.logged {
-		t.q.cfg.Logger.Info("no longer holding a target's work", "line", t.q.cfg.Line.String(), "target", t.name, "expired", expired)
-	}
-	if !expired {
+	period := o.Period(now)
+	if !period.Since.IsZero() && period.Partial == 0 {
+		o.latest = period
+	} else if now.Before(o.latest.Until) {
 		o.latest.Until = now
 	}
-	o.logged = false
-	o.active.Store(false)
-	for _, p := range o.Sorted() {
-		t.enqueue(p)
+	t.logOutage(period, now)
+	o.active.Store(o.Len() > 0 || !period.Since.IsZero())
+}
+
+func (t *target) logOutage(p hold.Period, now time.Time) {
+	o, cfg := &t.outage, &t.q.cfg
+	switch down, logged := !p.Since.IsZero(), !o.logged.Since.IsZero(); {
+	case down && !logged && now.Sub(p.Since) >= hold.Lasting:
+		cfg.Logger.Warn("target is down; holding its work",
+			"line", cfg.Line.String(), "target", t.name, "whole", p.Partial == 0, "until", p.Until, "error", p.Error)
+		o.logged = p
+	case !down && logged:
+		cfg.Logger.Info("no longer holding a target's work",
+			"line", cfg.Line.String(), "target", t.name, "expired", !now.Before(o.logged.Until))
+		o.logged = hold.Period{}
 	}
 }
 
-// heldPeriod returns the time for which the target's work waits, by default or under hold_while_down.
+// heldPeriod returns the time for which the target's work, or that for one of its paths, waits.
 func (t *target) heldPeriod(now time.Time) hold.Period {
 	if t.backlog == 0 {
 		return hold.Period{}
 	}
-	if t.outage.Holds(now) {
-		return t.outage.Period(now)
-	}
-	return t.pace.Budget().HoldPeriod(now)
+	return cmp.Or(t.outage.Period(now), t.pace.Budget().HoldPeriod(now))
 }
 
 // EndWaits ends the pauses that a host has asked for. If it is down, it gets a trial.

@@ -2,8 +2,9 @@ package queue
 
 import (
 	"hash/fnv"
-	"net/http"
+	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -13,78 +14,111 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
-func hasDefaultRetries(line job.Line, j *job.Job) bool {
+// isPatient reports whether work has at least the default retries. Other work does not wait for a target that is down.
+func isPatient(line job.Line, j *job.Job) bool {
+	retries, usual := j.Request.MaxRetries, job.DefaultMaxRetries
 	if line == job.Deliveries {
-		return j.Request.WebhookMaxRetries == nil
+		retries, usual = webhookRetries(j), job.DefaultWebhookMaxRetries
 	}
-	return j.Request.DefaultRetries
+	return retries < 0 || retries >= usual
 }
 
-// isUnavailable reports whether a response may be that of a proxy whose server is down.
-func isUnavailable(s *pace.Signal) bool {
-	return s.Status >= http.StatusBadGateway && s.Status <= http.StatusGatewayTimeout && !s.QueueFull && !s.NoRetry
+func webhookRetries(j *job.Job) int {
+	if own := j.Request.WebhookMaxRetries; own != nil {
+		return *own
+	}
+	return job.DefaultWebhookMaxRetries
 }
 
-// failureOf classifies an attempt. A proxy for TCP, such as Docker's, accepts a connection to a server that is down, and then closes it.
-func failureOf(s *pace.Signal, class job.ErrorClass) hold.Failure {
+func urlOf(line job.Line, j *job.Job) string {
+	if line == job.Deliveries {
+		return j.Request.WebhookURL
+	}
+	return j.Request.URL
+}
+
+// wasTried reports whether an attempt of the work has ended.
+func wasTried(line job.Line, s *job.Snapshot) bool {
+	if line == job.Deliveries {
+		return s.Webhook.Attempts > 0 || s.Webhook.DownSince != 0
+	}
+	return len(s.State.Attempts) > 0
+}
+
+// failureOf classifies an attempt that has taken the given time.
+func failureOf(s *pace.Signal, class job.ErrorClass, took time.Duration) hold.Failure {
 	switch {
 	case s.Unreachable && class == job.TLS:
 		return hold.BadHandshake
 	case s.Unreachable:
 		return hold.Unconnected
-	case isUnavailable(s), s.Status == 0 && (class == job.ConnReset || class == job.ConnClosed):
-		return hold.Unavailable
+	case s.Status == 0 && (class == job.ConnReset || class == job.ConnClosed):
+		return hold.IfQuick(hold.Closed, took)
+	case s.Status == 0 && class == job.Timeout:
+		return hold.Ran
+	case s.QueueFull || s.NoRetry:
+		return hold.Inconclusive
 	}
-	return hold.Inconclusive
+	f := hold.OfStatus(s.Status, took)
+	if f != hold.Inconclusive && (s.Throttled || s.RetryAfter.OK) {
+		return hold.Rejected
+	}
+	return f
 }
 
-// recordedFailure is failureOf for a stored attempt.
-func recordedFailure(status int, class job.ErrorClass) hold.Failure {
+// attemptOf describes a failed attempt. The target's other users see the error, so it has no text from a response.
+func attemptOf(s *pace.Signal, class job.ErrorClass, took time.Duration) hold.Attempt {
+	a := hold.Attempt{Failure: failureOf(s, class, took), Error: string(class)}
+	if s.Status != 0 {
+		a.Error = "upstream returned " + strconv.Itoa(s.Status)
+	} else if s.Unreachable && s.ConnectError != "" {
+		a.Error += ": " + s.ConnectError
+	}
+	return a
+}
+
+// recordedAttempt is attemptOf for a stored attempt.
+func recordedAttempt(status int, class job.ErrorClass, took time.Duration) hold.Attempt {
 	unreachable := class == job.ConnectRefused || class == job.ConnectTimeout || class == job.DNS || class == job.TLS
-	return failureOf(&pace.Signal{Status: status, Unreachable: unreachable}, class)
+	return attemptOf(&pace.Signal{Status: status, Unreachable: unreachable}, class, took)
 }
 
-// earlierOutage returns since when work has waited for its target, by its stored attempts, and how the last of them failed. since is
-// zero if it has not waited.
-func earlierOutage(line job.Line, s *job.Snapshot) (since time.Time, last hold.Failure) {
+// earlierOutage returns since when work has waited for its target, by its stored attempts, and the last of them. since is zero if it
+// has not waited.
+func earlierOutage(line job.Line, s *job.Snapshot) (since time.Time, last hold.Attempt) {
 	if line == job.Deliveries {
 		if w := &s.Webhook; w.DownSince != 0 {
-			return time.UnixMilli(w.DownSince), recordedFailure(w.LastStatus, w.LastError)
+			return time.UnixMilli(w.DownSince), recordedAttempt(w.LastStatus, w.LastError, 0)
 		}
-		return time.Time{}, hold.Inconclusive
+		return since, last
 	}
 	attempts := s.State.Attempts
-	first := slices.IndexFunc(attempts, hasWaited)
+	first := slices.IndexFunc(attempts, func(a job.Attempt) bool { return a.WaitReason == waitreason.TargetDown })
 	if first < 0 {
-		return time.Time{}, hold.Inconclusive
+		return since, last
 	}
 	latest := &attempts[len(attempts)-1]
-	return time.UnixMilli(attempts[first].StartedAt), recordedFailure(latest.Status, latest.Error)
+	return time.UnixMilli(attempts[first].StartedAt),
+		recordedAttempt(latest.Status, latest.Error, time.Duration(latest.DurationMS)*time.Millisecond)
 }
 
-func hasWaited(a job.Attempt) bool { return a.WaitReason == waitreason.TargetDown }
-
-// workOf describes a job or its webhook, without an attempt that is open.
-func workOf(line job.Line, e job.Entry, s *job.Snapshot) hold.Work {
+// work describes the permit's job or webhook, without an attempt that is open.
+func (t *Turn) work(s *job.Snapshot) hold.Work {
 	r := &s.Job.Request
-	tried, allowed, retries, url := s.State.Tried, s.Job.AttemptsAllowed(s.State), r.MaxRetries, r.URL
-	if line == job.Deliveries {
-		retries, url = job.DefaultWebhookMaxRetries, r.WebhookURL
-		tried, allowed = s.Webhook.Attempts, retries+1+s.Webhook.Uncharged
-	} else if s.State.Open() {
+	w := hold.Work{ID: t.Entry.ID, User: job.TenantOfUser(r.UserID).Name().Owner, Path: t.path, Order: uint64(t.Entry.Order)}
+	line := t.place.tenantQueue.target.q.cfg.Line
+	if w.Tried = wasTried(line, s); line == job.Deliveries {
+		w.Capped, w.Spare = r.WebhookMaxRetries != nil, math.MaxInt
+		if retries := webhookRetries(s.Job); retries >= 0 {
+			w.Spare = max(retries+s.Webhook.Uncharged-s.Webhook.Attempts, 0)
+		}
+		return w
+	}
+	tried := s.State.Tried
+	if s.State.Open() {
 		tried--
 	}
-	spare := max(allowed-tried-1, 0)
-	w := hold.Work{
-		ID: e.ID, User: job.TenantOfUser(r.UserID).Name().Owner, Path: pathHash(url), Order: uint64(e.Order),
-		Tried: tried > 0, Used: max(retries-spare, 0), Spare: spare,
-	}
-	if line == job.Calls {
-		w.Deadline = time.UnixMilli(s.Job.Deadline)
-		if attempts := s.State.Attempts; len(attempts) > 0 && !slices.ContainsFunc(attempts, hasWaited) {
-			w.FailingSince = time.UnixMilli(attempts[0].StartedAt)
-		}
-	}
+	w.Capped, w.Spare, w.Deadline = !r.DefaultRetries, max(s.Job.AttemptsAllowed(s.State)-tried-1, 0), time.UnixMilli(s.Job.Deadline)
 	return w
 }
 

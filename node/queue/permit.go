@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"runtime/debug"
 	"time"
@@ -54,6 +55,7 @@ type Turn struct {
 	heldWhileDown bool       // set by Release
 	beyondLimit   bool       // a delivery has started beside hung ones
 	heldWork      *hold.Work // set if MayAttempt has returned false
+	path          uint64     // set by MayAttempt
 }
 
 // Load returns the load at the time the permit was issued, including this job.
@@ -104,8 +106,7 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 
 func (t *target) markReleased(turn *Turn, now time.Time) {
 	turn.released, turn.place.turn = true, nil
-	if t.outage.active.Load() {
-		t.outage.End(turn.Entry.ID, now)
+	if t.outage.active.Load() && t.outage.End(turn.Entry.ID, turn.path, now.Sub(cmp.Or(turn.slot.Started(), now))) {
 		t.outageChanged(now)
 	}
 	if turn.abandoned {

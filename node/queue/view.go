@@ -22,7 +22,7 @@ type View struct {
 	Lanes    int // tenant queues with unfinished jobs
 	// LastUsed is when a request last started or ended, or zero if none has.
 	LastUsed time.Time
-	// Held is zero unless work waits because the target is down.
+	// Held is zero unless work waits because the target, or one of its paths, is down.
 	Held hold.Period
 }
 
@@ -59,8 +59,10 @@ func (t *target) view(now time.Time) View {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	b := t.pace.Budget()
+	limits := b.Limits(now)
+	limits.MaxBacklog, _ = t.maxBacklog(now)
 	return View{
-		Target: t.name, Paused: t.paused, Limits: b.Limits(now), Meter: t.pace.MeterView(now), Breaker: *b.Breaker(),
+		Target: t.name, Paused: t.paused, Limits: limits, Meter: t.pace.MeterView(now), Breaker: *b.Breaker(),
 		Backlog: t.backlog, InFlight: b.InFlight(), Lanes: t.active, LastUsed: b.LastUsed(), Held: t.heldPeriod(now),
 	}
 }

@@ -8,7 +8,7 @@ import (
 // settlePollInterval is how often Settle checks whether any job can still start.
 const settlePollInterval = 250 * time.Millisecond
 
-// Settle is like WaitIdle, but ignores jobs that cannot start before ctx's deadline because their target is paused or
+// Settle is like WaitIdle, but ignores jobs that cannot start before ctx's deadline because their target is paused, down or
 // rate-limited. If ctx has no deadline, Settle ignores only the jobs of paused targets. It does not wait for a target
 // that has only guests, which may never stop arriving.
 func (q *Queue) Settle(ctx context.Context) error {
@@ -34,13 +34,15 @@ func (q *Queue) canProgress(ctx context.Context) bool {
 func (t *target) canProgress(by time.Time, bounded bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	busy, guests := 0, 0
+	busy, guests, queued := 0, 0, 0
 	for _, p := range t.present {
 		if p.tenantQueue.tenant.InMemory() {
 			guests++
 		}
 		switch p.state {
-		case waiting, withdrawn, suspended, ordering:
+		case withdrawn, suspended:
+		case waiting, ordering:
+			queued++
 		default:
 			busy++
 		}
@@ -51,10 +53,11 @@ func (t *target) canProgress(by time.Time, bounded bool) bool {
 	if busy > 0 {
 		return true
 	}
-	if t.paused || t.q.keepsBacklog() {
+	now := time.Now()
+	onlyHeld := t.outage.Holds(now) || t.outage.Len() > 0 && queued == 0 && !t.reading
+	if t.paused || t.q.keepsBacklog() || onlyHeld {
 		return false
 	}
-	now := time.Now()
 	f, wait := t.pace.Next(now)
 	switch {
 	case f != nil, t.reading, len(t.refills) > 0:

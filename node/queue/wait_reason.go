@@ -25,6 +25,12 @@ func (q *Queue) WaitReason(lane job.Lane, id job.ID, since time.Time) (current, 
 	if !l.holdsCalls && t.outage.latest.Overlap(since, now) > now.Sub(since)/2 {
 		longest = waitreason.TargetDown
 	}
+	if t.outage.HasHeld(id) {
+		longest = waitreason.TargetDown
+	}
+	if !t.paused && !l.holdsCalls && !t.outage.PeriodOf(id, now).Since.IsZero() {
+		current = waitreason.TargetDown
+	}
 	if t.isHeld(id) && !t.paused {
 		current = waitreason.PromptCache
 	}
@@ -47,7 +53,8 @@ func (t *target) currentReason(l *tenantQueue) waitreason.Reason {
 	if t.q.run.Load() == nil {
 		return t.stopReason()
 	}
-	if t.outage.active.Load() && !t.paused && !l.holdsCalls {
+	allHeld := l.heldForOutage > 0 && len(l.window) == 0
+	if t.outage.active.Load() && !t.paused && !l.holdsCalls && (allHeld || t.outage.Holds(time.Now())) {
 		return waitreason.TargetDown
 	}
 	return waitreason.Current(t.pace.Waits, l.flow().Waits)

@@ -155,14 +155,17 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 
 // afterFailure reports a failed attempt to the queue, and changes next if the receiver is down or the attempt is free.
 func (t *Turn) afterFailure(s job.Snapshot, next job.Webhook, signal pace.Signal, r Reply) job.Webhook {
-	signal.Unreachable = r.Unreachable
+	signal.Unreachable, signal.ConnectError = r.Unreachable, r.ConnectError
 	since, free := t.Failures.ReportFailure(&s, signal, r.Class)
 	if !since.IsZero() {
 		next.DownSince = since.UnixMilli()
 	}
 	if free {
-		next.Uncharged++
-		next.State, next.DueAt = job.WebhookPending, time.Now().Add(pace.MinBackoff).UnixMilli()
+		next.Uncharged, next.State = next.Uncharged+1, job.WebhookPending
+	}
+	queueBacksOff := !since.IsZero() && !signal.Throttled && !signal.RetryAfter.OK
+	if free || queueBacksOff && next.State == job.WebhookPending {
+		next.DueAt = time.Now().Add(pace.MinBackoff).UnixMilli()
 	}
 	return next
 }

@@ -28,8 +28,9 @@ type Reply struct {
 	Class  job.ErrorClass // why the response is missing or incomplete; empty otherwise
 	Header http.Header    // the response headers
 	Body   []byte         // the start of the response's body
-	// Unreachable is set if the attempt failed to connect.
-	Unreachable bool
+	// Unreachable is set if the attempt failed to connect, and ConnectError says why.
+	Unreachable  bool
+	ConnectError string
 	// NoSocket means that the node could not open a socket. Such an attempt does not count.
 	NoSocket bool
 }

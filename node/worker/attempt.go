@@ -60,6 +60,8 @@ func (w *Worker) decide(run *jobRun, state sink.State) decision {
 		d = newDecision(run.Snapshot, run.outcome, pace.RetryAfter{}).withReason(run.outcome)
 		d.state.Uncharged++
 		d = w.Policy.retryOrFail(d, run.Snapshot, run.outcome, pace.MinBackoff)
+	} else if run.held && d.end == nil {
+		d = w.Policy.retryOrFail(d, run.Snapshot, run.outcome, pace.MinBackoff)
 	}
 	return d.byMember(run.member).withUsage(run.usage)
 }

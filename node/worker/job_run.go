@@ -48,7 +48,8 @@ type runState struct {
 	request calls.Request
 	stalled bool // the pool has ended the request, because its member had stalled
 
-	uncharged bool // the attempt has not connected during an outage, and uses no retry
+	uncharged bool // the attempt has found no server, and uses no retry
+	held      bool // the job waits for its target, so the queue applies its backoff
 
 	attemptSends sends.Count // see sends
 }

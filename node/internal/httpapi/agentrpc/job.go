@@ -40,11 +40,14 @@ type Outcome struct {
 	Body            *string             `json:"body,omitzero"`
 	BodyEncoding    string              `json:"body_encoding,omitzero"`
 	BodyTruncated   bool                `json:"body_truncated,omitzero"`
+	// TargetDown says why an unfinished job waits, if its target is down.
+	TargetDown string `json:"target_down,omitzero"`
 }
 
 // OutcomeOf returns the outcome of a stored job.
 func OutcomeOf(j client.Job) Outcome {
 	o := Outcome{JobID: j.JobID, Status: j.Status, Reason: j.Reason}
+	o.TargetDown, _ = describeOutage(&j)
 	if r := j.Result; r != nil {
 		o.ResponseStatus, o.ResponseHeaders = r.ResponseStatus, r.Headers
 		o.Body, o.BodyEncoding, o.BodyTruncated = &r.Body, r.BodyEncoding, r.BodyTruncated

@@ -3,11 +3,13 @@
 package admission
 
 import (
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/admit"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -24,14 +26,31 @@ type Controller struct {
 	MaxPendingWebhooks int
 }
 
+// heldShareDivisor bounds the part of the store that the webhooks of receivers that are down may take.
+const heldShareDivisor = 4
+
 // AdmitUser may reject a job whose user has too many pending webhooks, but only while other tenants have work on the node.
 // The queues count by tenant and not by user. The user's own jobs under another API key, or in a shared queue, therefore
 // count as the work of other tenants.
+//
+// The webhooks that wait for a receiver that is down count only against the jobs for such a receiver.
 func (c *Controller) AdmitUser(r *job.Request) error {
 	if c.MaxPendingWebhooks <= 0 || r.WebhookURL == "" {
 		return nil
 	}
-	pending, others := c.Webhooks.Tenant(job.TenantOfUser(r.UserID))
+	tenant := job.TenantOfUser(r.UserID)
+	pending, others := c.Webhooks.Tenant(tenant)
+	if held, bytes := c.Webhooks.Held(tenant); bytes > 0 {
+		if !c.Webhooks.IsDown(r.WebhookURL) {
+			pending -= held
+		} else if share := c.View().DBMaxBytes / heldShareDivisor; share > 0 && bytes > share && held > 0 {
+			return c.Refuse(&fault.Error{
+				Kind:   fault.Overloaded,
+				Detail: fmt.Sprintf("the receiver of webhook_url is down, and held webhooks take %d bytes of the store, the limit is %d", bytes, share),
+				Limit:  &fault.Limit{Reason: admit.WebhookBacklog, Limit: int64(held) * share / bytes, Current: int64(held)},
+			})
+		}
+	}
 	if pending <= c.MaxPendingWebhooks {
 		return nil
 	}

@@ -159,6 +159,9 @@ func (s *WebhookSender) Send(ctx context.Context, c webhook.Call) (reply webhook
 		reply = webhook.Reply{
 			Status: out.Status, Class: out.Class, Header: out.Header, Body: out.Body, Unreachable: signal.Unreachable, NoSocket: out.NoSocket(),
 		}
+		if reply.Unreachable {
+			reply.ConnectError = out.Reason()
+		}
 		return out.Status
 	})
 	if err != nil { // the signer has logged the cause

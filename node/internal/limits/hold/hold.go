@@ -1,6 +1,6 @@
 // Package hold implements hold_while_down: how long work waits for a target that is down, and at which rate it is sent during
-// and after the outage. A State is the outage of a target for all its work. An Outage adds the default for queued jobs and webhooks, which
-// also covers a proxy's errors. The package has no clock, lock or goroutine.
+// and after the outage. An Outage holds queued jobs and webhooks. A State slows a whole target that accepts no connections, so that
+// waiting clients are held too. The package has no clock, lock or goroutine.
 package hold
 
 import "time"
@@ -37,7 +37,7 @@ func (s *State) Period(limit time.Duration, now time.Time) Period {
 	if !s.Holds(limit, now) {
 		return Period{}
 	}
-	return Period{s.since, s.since.Add(limit)}
+	return Period{Since: s.since, Until: s.since.Add(limit)}
 }
 
 // Active reports whether the target is down, or its rate is still limited after an outage.

@@ -2,210 +2,158 @@ package hold
 
 import (
 	"cmp"
-	"math"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
-// While a host is down, its work is sent only as trials, one at a time. A trial that reaches a proxy uses one of the work's retries,
-// so those are rationed, and the last attempt is kept for the end of the outage.
+// While a host or a path is down, work that has failed is sent only as trials, one at a time. Work that has not failed passes, because
+// the failures may be those of other jobs. It waits only for a host that has refused many connections.
 
 const (
-	// flakyRun is the number of failures after which even first attempts wait. A flaky host has shorter runs.
-	flakyRun = 11
-	// fewSuspects is how many users, or how many paths, may be the cause of the failures. Until more have failed, the others pass.
-	fewSuspects = 4
-	// ageDivisor sets the time between two trials of a young outage, as a fraction of its age.
-	ageDivisor = 16
-	// maxEvenGap is the longest time between the trials of a backlog.
-	maxEvenGap = 14 * time.Second
-	// maxTrialWait is how long a trial in flight delays the next.
-	maxTrialWait = 10 * time.Second
-	// offerTime is how long a trial is reserved for the item from Next, whose tenant may be throttled.
-	offerTime = time.Second
+	// The time between two trials is a fraction of the outage's age, within bounds.
+	ageDivisor = 4
+	minGap     = 500 * time.Millisecond
+	maxGap     = 15 * time.Second
+	// lastAttemptGap is how long nothing else must have been sent before a job's last attempt is spent on a trial.
+	lastAttemptGap = 3 * time.Minute
 	// lastChance is how long before its deadline work stops waiting. It covers the backoff of the default retries.
 	lastChance = 20 * time.Second
 )
 
-// trials is the history of an outage's attempts.
+// trials is the state of a scope's trials.
 type trials struct {
-	failures     int
-	users, paths map[uint64]bool // that have failed
-	unsent       bool            // the latest failure has cost no retry
-	slowest      time.Duration   // of the attempts that have not ended the outage
-
-	turns     map[uint64]time.Time // when each user last had a trial, or was offered one
-	offered   [16]byte
-	offeredAt time.Time
-	current   [16]byte  // the latest trial; zero once it has ended
-	startedAt time.Time // of the latest trial
-	retriedAt time.Time // of the latest trial of work that had used a retry
-	forced    bool      // see TryNow
-}
-
-func (t *trials) fail(w Work, f Failure, started, now time.Time) {
-	t.suspect(w)
-	t.failures++
-	t.unsent, t.slowest = f.Unsent(), max(t.slowest, now.Sub(started))
-	if started.After(t.startedAt) { // a later attempt shows that the trial is not slow because the host works
-		t.current = [16]byte{}
-	}
-}
-
-func (t *trials) suspect(w Work) {
-	if t.users == nil {
-		t.users, t.paths, t.turns = make(map[uint64]bool), make(map[uint64]bool), make(map[uint64]time.Time)
-	}
-	t.users[w.User], t.paths[w.Path] = true, true
-}
-
-// mayBeUnaffected reports whether the failures so far are too few to hold w, or may be those of other users or paths.
-func (t *trials) mayBeUnaffected(w Work) bool {
-	otherUser := len(t.users) <= fewSuspects && !t.users[w.User]
-	otherPath := len(t.paths) <= fewSuspects && !t.paths[w.Path]
-	return otherUser || otherPath || w.Used == 0 && t.failures < flakyRun
-}
-
-func (t *trials) inFlight() bool { return t.current != [16]byte{} }
-
-// seemsUpAt returns when the trial in flight will have taken so much longer than any failure that the host probably works on it.
-// Further work then starts, so that a slow host does not stay idle until its first response.
-func (t *trials) seemsUpAt() time.Time { return t.startedAt.Add(time.Second + 2*t.slowest) }
-
-// compare orders the candidates for a trial: by their users' turns, and then with the work and the paths first that have not failed.
-func (t *trials) compare(a, b *Work) int {
-	return cmp.Or(
-		t.turns[a.User].Compare(t.turns[b.User]), cmp.Compare(a.Used, b.Used), falseFirst(a.Tried, b.Tried),
-		falseFirst(t.paths[a.Path], t.paths[b.Path]), cmp.Compare(a.Order, b.Order),
-	)
-}
-
-func falseFirst(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
-}
-
-// schedule says when the next trial is due, for work that has used no retry, some, or all.
-type schedule struct{ unused, used, last time.Time }
-
-func (s *schedule) of(w *Work) time.Time {
-	due := s.unused
-	if w.Spare == 0 {
-		due = s.last
-	} else if w.Used > 0 {
-		due = s.used
-	}
-	if w.nearsDeadline(due) {
-		return w.Deadline.Add(-lastChance)
-	}
-	return due
+	chosen    [16]byte // the latest trial; zero once it has ended
+	chosenAt  time.Time
+	startedAt time.Time     // zero unless the trial is in flight
+	slowest   time.Duration // of the trials that have failed
 }
 
 func (w *Work) nearsDeadline(at time.Time) bool {
 	return !w.Deadline.IsZero() && w.Deadline.Sub(at) <= lastChance
 }
 
-// schedule plans the next trial, for work that has the given spare attempts in all.
-func (o *Outage[T]) schedule(spare int) schedule {
-	t, since := &o.trials, o.state.since
-	started, retried := ratemath.Later(since, t.startedAt), ratemath.Later(since, t.retriedAt)
-	gap := min(started.Sub(since)/ageDivisor, ratemath.Seconds(1/probeRPS))
-	if t.inFlight() {
-		gap = maxTrialWait
+// plan returns when work may be sent, and the scope whose trial it must be then, if any.
+func (o *Outage[T]) plan(w *Work, now time.Time) (due time.Time, trialOf *scope) {
+	r := o.failing[w.ID]
+	s, period := o.awaited(w.Path, r, now)
+	if s == nil || w.nearsDeadline(now) {
+		return now, nil
 	}
-	next := started.Add(gap)
-	s := schedule{unused: next, used: next, last: since.Add(o.Limit)}
-	if !t.unsent && !t.forced {
-		s.used = ratemath.Later(next, retried.Add(retryGap(retried.Sub(since), o.Limit, spare)))
-	} else if spare == 0 {
-		s.last = next
+	unconnected := s.last.Failure.Unsent()
+	if r == nil && w.Spare > 0 && !(unconnected && (w.Tried || len(s.jobs) == manyJobs)) {
+		return now, nil
 	}
-	if t.inFlight() {
-		s.unused, s.used = earlier(s.unused, t.seemsUpAt()), earlier(s.used, t.seemsUpAt())
+	if r != nil && !unconnected && r.failedAt.After(ratemath.Later(o.host.recoveredAt, o.forcedAt)) && !o.isOwn(o.paths[w.Path], r) {
+		due = r.failedAt.Add(r.backoff)
 	}
-	return s
+	usesRetry := !unconnected && (s.last.Failure >= Rejected || w.Capped || r != nil && o.isOwn(o.paths[w.Path], r))
+	switch {
+	case s.down() && ratemath.Later(s.since, s.chosenAt).Before(o.forcedAt):
+		trialOf = s
+	case w.Spare == 0 && usesRetry && (s.down() || s.failedAt.After(o.forcedAt)):
+		due, trialOf = ratemath.Later(s.failedAt, s.chosenAt).Add(lastAttemptGap), s
+	case s.down() && !s.seemsUp(now):
+		due, trialOf = ratemath.Later(due, s.nextTrial()), s
+	}
+	if due = earlier(due, period.Until); w.nearsDeadline(due) {
+		due = w.Deadline.Add(-lastChance)
+	}
+	return due, trialOf
 }
 
-// retryGap returns the time after a retry at the given age of an outage, so that the spare attempts last until limit. A backlog spaces
-// them evenly. A few jobs let the gap grow by a constant factor, which keeps their delay in proportion to the outage.
-func retryGap(age, limit time.Duration, spare int) time.Duration {
-	age = max(age, time.Second)
-	if even := (limit - age) / time.Duration(spare+1); even <= maxEvenGap {
-		return min(even, age/2)
+func (s *scope) nextTrial() time.Time {
+	if !s.startedAt.IsZero() {
+		return earlier(s.startedAt.Add(maxGap), s.seemsUpAt())
 	}
-	factor := math.Pow(float64(limit)/float64(age), 1/float64(spare+1))
-	return time.Duration(float64(age) * (factor - 1))
+	previous := ratemath.Later(s.since, s.chosenAt)
+	return previous.Add(min(max(previous.Sub(s.since)/ageDivisor, minGap), maxGap))
 }
 
-func earlier(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
-	}
-	return a
+// seemsUpAt returns when the trial in flight will have taken so much longer than any failure that the host probably works on it.
+// Further work then starts, so that a slow host does not stay idle until its first response.
+func (t *trials) seemsUpAt() time.Time { return t.startedAt.Add(time.Second + 2*t.slowest) }
+
+func (t *trials) seemsUp(now time.Time) bool {
+	return !t.startedAt.IsZero() && !now.Before(t.seemsUpAt())
 }
 
 // Admit reports whether work may be sent now. If so, the caller must call End after the attempt, and otherwise Add.
 func (o *Outage[T]) Admit(w Work, now time.Time) bool {
-	t := &o.trials
-	offered := w.ID == t.offered
-	if offered {
-		t.offered, t.offeredAt = [16]byte{}, time.Time{}
-	}
-	if !o.Holds(now) || t.mayBeUnaffected(w) || w.nearsDeadline(now) {
+	if s, _ := o.awaited(w.Path, o.failing[w.ID], now); s != nil && s.chosen == w.ID {
+		s.startedAt = now
 		return true
 	}
-	s := o.schedule(o.spare + w.Spare)
-	due := s.of(&w)
-	if othersWait := len(o.held) > 0 || !t.offeredAt.IsZero(); othersWait && !offered {
-		due = due.Add(offerTime)
-	}
-	if now.Before(due) {
-		return false
-	}
-	t.turns[w.User], t.offered, t.offeredAt, t.forced = now, [16]byte{}, time.Time{}, false
-	if !t.inFlight() || now.Before(t.seemsUpAt()) {
-		t.current, t.startedAt = w.ID, now
-	}
-	if w.Used > 0 {
-		t.retriedAt = now
-	}
-	return true
+	due, trialOf := o.plan(&w, now)
+	return trialOf == nil && !due.After(now)
 }
 
-// End records that an attempt has ended, or was not sent.
-func (o *Outage[T]) End(id [16]byte, now time.Time) {
-	if t := &o.trials; t.current == id {
-		t.current, t.slowest = [16]byte{}, max(t.slowest, now.Sub(t.startedAt))
-	}
-}
-
-// Next returns the held item that should be the next trial, or false if none is due. again is when to call Next if nothing else
-// happens. Next takes linear time.
-func (o *Outage[T]) Next(now time.Time) (item T, ok bool, again time.Time) {
-	t, s := &o.trials, o.schedule(o.spare)
-	if reserved := t.offeredAt.Add(offerTime); now.Before(reserved) {
-		return item, false, reserved
-	}
-	again = o.state.since.Add(o.Limit)
-	var best Work
-	for candidate, w := range o.held {
-		if due := s.of(&w); due.After(now) {
-			again = earlier(again, due)
-		} else if !ok || t.compare(&w, &best) < 0 {
-			item, best, ok = candidate, w, true
+// End records that an attempt has ended after the given time, or was not sent. It reports whether the next trial may now be due.
+func (o *Outage[T]) End(id [16]byte, path uint64, took time.Duration) (changed bool) {
+	for _, s := range [...]*scope{&o.host, o.paths[path]} {
+		if s == nil {
+			continue
+		}
+		if !s.failedAt.IsZero() {
+			s.slowest = max(s.slowest, took)
+		}
+		if s.chosen == id && !s.startedAt.IsZero() {
+			s.chosen, s.startedAt, changed = [16]byte{}, time.Time{}, true
 		}
 	}
-	if ok {
-		t.turns[best.User], t.offered, t.offeredAt, again = now, best.ID, now, now.Add(offerTime)
-	}
-	return item, ok, again
+	return changed
 }
 
-// TryNow lifts the rationing of retries for one trial, because an operator expects the host to be back.
-func (o *Outage[T]) TryNow(now time.Time) { o.trials.forced = o.Holds(now) }
+// Next returns the held items that Admit now accepts, the oldest first. again is when to call Next if nothing else happens. Next takes
+// linear time.
+func (o *Outage[T]) Next(now time.Time) (ready []T, again time.Time) {
+	again, o.partial = now.Add(o.Limit), Period{}
+	candidates := make(map[*scope]T)
+	for item, w := range o.held {
+		o.countPartial(&w, now)
+		due, s := o.plan(&w, now)
+		best, found := candidates[s]
+		switch {
+		case due.After(now):
+			again = earlier(again, due)
+		case s == nil:
+			ready = append(ready, item)
+		case !found || o.compare(w, o.held[best]) < 0:
+			candidates[s] = item
+		}
+	}
+	for s, item := range candidates {
+		w := o.held[item]
+		s.chosen, s.chosenAt, s.startedAt, o.turns[w.User] = w.ID, now, time.Time{}, now
+		if path := o.paths[w.Path]; path != nil {
+			path.chosenAt = now
+		}
+		ready, again = append(ready, item), earlier(again, now.Add(minGap))
+	}
+	return o.sorted(ready), again
+}
+
+// compare orders the candidates for a trial. Users and paths take turns, because only some of them may fail.
+func (o *Outage[T]) compare(a, b Work) int {
+	return cmp.Or(
+		o.turns[a.User].Compare(o.turns[b.User]), o.lastTrial(a.Path).Compare(o.lastTrial(b.Path)),
+		cmp.Compare(o.failures(a.ID), o.failures(b.ID)), cmp.Compare(a.Order, b.Order),
+	)
+}
+
+func (o *Outage[T]) lastTrial(path uint64) (at time.Time) {
+	if s := o.paths[path]; s != nil {
+		at = s.chosenAt
+	}
+	return at
+}
+
+func (o *Outage[T]) failures(id [16]byte) int {
+	if r := o.failing[id]; r != nil {
+		return r.count
+	}
+	return 0
+}
+
+// TryNow ends all backoffs and makes a trial due, because an operator expects the host to be back.
+func (o *Outage[T]) TryNow(now time.Time) { o.forcedAt = now }

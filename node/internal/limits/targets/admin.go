@@ -140,10 +140,11 @@ func queueView(l queue.LaneView) api.QueueView {
 	return v
 }
 
-// QueuePosition returns a job's position in its tenant queue. It returns false if the job is not waiting.
+// QueuePosition returns a job's position in its tenant queue. It returns false if the job is not waiting there, but
+// still reports its hold.
 func (s *Service) QueuePosition(ctx context.Context, e job.Entry) (api.Standing, bool, error) {
 	at, ok, err := s.jobs.Standing(ctx, e)
-	v, _, _ := s.jobs.View(e.Lane.Target, 0)
-	why := cmp.Or(s.waitReason(e.Lane.Host(), &v), at.For.String())
-	return api.Standing{Position: at.Position, ETA: at.ETA, For: why, Since: at.Since, Held: v.Held}, ok, err
+	held := s.jobs.HoldOf(e)
+	why := cmp.Or(s.waitReason(e.Lane.Host(), &queue.View{Held: held}), at.For.String())
+	return api.Standing{Position: at.Position, ETA: at.ETA, For: why, Since: at.Since, Held: held}, ok, err
 }

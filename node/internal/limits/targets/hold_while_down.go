@@ -22,25 +22,28 @@ func (p *Policy) HoldWhileDown(host string) time.Duration {
 	return p.targets.For(host).HoldWhileDown
 }
 
-// TargetHold returns the default hold of a target. An explicit hold_while_down replaces it.
+// TargetHold returns the hold of a target's jobs.
 func (p *Policy) TargetHold(host string) hold.Default {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	if t := p.targets.For(host); t.HoldWhileDown > 0 || t.NoDefaultHold {
-		return hold.Default{}
-	}
-	return hold.Default{Limit: hold.DefaultTime, Named: p.targets.names(host)}
+	return p.holdOf(p.targets, host)
 }
 
-// ReceiverHold returns the hold of a webhook receiver.
+// ReceiverHold returns the hold of a receiver's webhooks.
 func (p *Policy) ReceiverHold(host string) hold.Default {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	t := p.webhooks.For(host)
+	return p.holdOf(p.webhooks, host)
+}
+
+func (p *Policy) holdOf(limits Targets, host string) hold.Default {
+	t := limits.For(host)
 	if t.HoldWhileDown == 0 && t.NoDefaultHold {
 		return hold.Default{}
 	}
-	return hold.Default{Limit: cmp.Or(t.HoldWhileDown, hold.DefaultTime), Named: p.webhooks.names(host) || p.targets.names(host)}
+	return hold.Default{
+		Limit: cmp.Or(t.HoldWhileDown, hold.DefaultTime), Named: limits.names(host) || p.targets.names(host), BackoffMax: p.backoffMax,
+	}
 }
 
 // names reports whether a host has an entry of its own. A wildcard would also match a mistyped name.
@@ -65,7 +68,7 @@ func (s *Service) waitReason(host string, v *queue.View) string {
 	if reason := s.policy.poolHold(host); reason != "" {
 		return reason
 	}
-	if !v.Held.Since.IsZero() {
+	if !v.Held.Since.IsZero() && v.Held.Partial == 0 {
 		return targetDown
 	}
 	return ""
@@ -99,8 +102,16 @@ func outagesOf(q *queue.Queue, work, node string) (outages []string) {
 	down := slices.DeleteFunc(q.Views(), func(v queue.View) bool { return v.Held.Since.IsZero() })
 	slices.SortStableFunc(down, func(a, b queue.View) int { return cmp.Compare(b.Backlog, a.Backlog) })
 	for _, v := range down[:min(len(down), maxListedOutages)] {
-		outages = append(outages, fmt.Sprintf("%s has been down since %s. Its %s (%d) wait at %s, and begin to fail at %s.",
-			v.Target, v.Held.Since.UTC().Format(clock), work, v.Backlog, node, v.Held.Until.UTC().Format(clock)))
+		subject := v.Target
+		if v.Held.Partial > 0 {
+			subject = "A path of " + subject
+		}
+		outage := fmt.Sprintf("%s has been down since %s. Its %s (%d) wait at %s, and begin to fail at %s.",
+			subject, v.Held.Since.UTC().Format(clock), work, cmp.Or(v.Held.Partial, v.Backlog), node, v.Held.Until.UTC().Format(clock))
+		if v.Held.Error != "" {
+			outage += " Last error: " + v.Held.Error
+		}
+		outages = append(outages, outage)
 	}
 	if len(down) > maxListedOutages {
 		outages = append(outages, fmt.Sprintf("In all, %s wait at %s for %d hosts that are down.", work, node, len(down)))

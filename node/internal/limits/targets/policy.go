@@ -32,6 +32,8 @@ type Config struct {
 	HintTTL time.Duration
 	// Idle is how long a target must have had no work before slow start applies again.
 	Idle time.Duration
+	// BackoffMax caps the time between two attempts of held work.
+	BackoffMax time.Duration
 	// Cooldown sets how long circuit breakers stay open.
 	Cooldown pace.Cooldown
 	// Store persists the overrides.
@@ -45,6 +47,7 @@ type Policy struct {
 	store         store.Overrides
 	logger        *slog.Logger
 	hintTTL, idle time.Duration
+	backoffMax    time.Duration
 	cooldown      pace.Cooldown
 	pools         Pools // nil before SetPools
 
@@ -66,7 +69,7 @@ func LoadPolicy(ctx context.Context, c Config) (*Policy, error) {
 		return nil, fmt.Errorf("load target overrides: %w", err)
 	}
 	p := &Policy{
-		store: c.Store, logger: c.Logger, hintTTL: c.HintTTL, idle: c.Idle, cooldown: c.Cooldown,
+		store: c.Store, logger: c.Logger, hintTTL: c.HintTTL, idle: c.Idle, backoffMax: c.BackoffMax, cooldown: c.Cooldown,
 		targets: c.Targets, webhooks: c.Webhooks, ports: newPortMismatches(c.Targets), overrides: map[string]store.Override{}, nodes: 1,
 		balances: map[lending.Key]lending.Balance{},
 	}

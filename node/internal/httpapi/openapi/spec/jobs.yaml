@@ -297,6 +297,7 @@ components:
         waits_for: {type: string, description: "With `order`, the ID of the first unfinished job with the same order key."}
         down_since: {type: integer, format: int64, description: "With `target_down`, when the target went down."}
         held_until: {type: integer, format: int64, description: "With `target_down`, when the target's jobs begin to fail."}
+        last_error: {type: string, description: "With `target_down`, the latest failure at the target."}
         since: {type: integer, format: int64}
     Attempt:
       type: object

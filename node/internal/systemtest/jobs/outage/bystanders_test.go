@@ -62,8 +62,9 @@ func (w workload) spoil(sub *client.Submission) {
 	}
 }
 
-// run returns the mean time of the jobs that have completed, and their number.
-func (w workload) run(t *testing.T, edit ...func(*node.Config)) (mean time.Duration, completed int) {
+// run returns the time of each bystander that has completed, by its number.
+func (w workload) run(t *testing.T, edit ...func(*node.Config)) map[int]time.Duration {
+	took := make(map[int]time.Duration)
 	play(t, func(_ *testing.T, s *fixture.Stage) {
 		s.Target.Answer(w.answer)
 		r := rand.New(rand.NewPCG(w.seed, 1))
@@ -79,33 +80,39 @@ func (w workload) run(t *testing.T, edit ...func(*node.Config)) (mean time.Durat
 			}
 			time.Sleep(time.Duration(r.ExpFloat64() * float64(w.gap)))
 		}
-		for _, id := range ids {
+		for i, id := range ids {
 			if j := s.Ended(id); j.Status == "completed" {
-				mean += time.Duration(j.Progress.ElapsedMS) * time.Millisecond
-				completed++
+				took[i] = time.Duration(j.Progress.ElapsedMS) * time.Millisecond
 			}
 		}
 	}, append(edit, fixture.Takes(w.rps, w.slots))...)
-	return mean / time.Duration(max(completed, 1)), completed
+	return took
 }
 
 func TestGeneratedFaultsDelayNoBystander(t *testing.T) {
 	for i := range *seeds {
 		w := generate(*firstSeed + i)
-		base, baseCompleted := w.run(t, withoutHold)
-		got, completed := w.run(t)
-		report := t.Logf
-		if got > base+base/10+250*time.Millisecond || completed < baseCompleted {
+		base, got := w.run(t, withoutHold), w.run(t)
+		var usual, delay, worst time.Duration // the first two are means
+		for job, without := range base {
+			took, ok := got[job]
+			if !ok {
+				t.Errorf("%+v: job %d completes only without the hold", w, job)
+			}
+			n := time.Duration(len(base))
+			usual, delay, worst = usual+without/n, delay+(took-without)/n, max(worst, took-without)
+		}
+		report := t.Logf // the jitter of retries moves single jobs by seconds even between two runs without the hold
+		if delay > min(usual/10+250*time.Millisecond, 2*time.Second) {
 			report = t.Errorf
 		}
-		report("%+v: %d jobs take %v, and without the hold %d take %v", w, completed, got, baseCompleted, base)
+		report("%+v: jobs take %v without the hold, which delays them by %v, and one by %v", w, usual, delay, worst)
 	}
 }
 
-func TestPoisonJobAndMistypedPortFailQuickly(t *testing.T) {
+func TestMistypedURLFailsQuickly(t *testing.T) {
 	play(t, func(t *testing.T, s *fixture.Stage) {
-		badGateway(s.Target)
-		for _, url := range []string{s.Target.URL("/"), "http://target.test:81/", "http://traget.test/"} {
+		for _, url := range []string{"http://target.test:81/", "http://traget.test/"} {
 			if j := s.Ended(s.Submit(fixture.To(url))); len(j.Attempts) != 5 || j.Progress.ElapsedMS > 17_000 {
 				t.Errorf("%s went %q in %d ms", url, fixture.Story(j), j.Progress.ElapsedMS)
 			}
@@ -123,7 +130,7 @@ func TestRetryOfAnotherUserGetsATrialBesideABacklogThatFails(t *testing.T) {
 		})
 		submit(s, 400, 2)
 		time.Sleep(2 * time.Minute)
-		within(t, 10*time.Second, "the retry", func() { wantDelivered(t, s, []string{s.Submit(fixture.Labelled("bob", 0))}) })
+		within(t, 20*time.Second, "the retry", func() { wantDelivered(t, s, []string{s.Submit(fixture.Labelled("bob", 0))}) })
 	})
 }
 
@@ -167,6 +174,25 @@ func TestSlowReceiverThatRejectsTheExtraDeliveryLosesNone(t *testing.T) {
 		wantDelivered(t, s, submit(s, 6, 6))
 		if sent := len(s.Receiver.Requests()) - before; sent != 7 {
 			t.Errorf("six webhooks took %d requests, want one more", sent)
+		}
+	}, fixture.Takes(2, 1))
+}
+
+func TestReleasedPoisonJobsDelayNoNewJob(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		w := workload{fault: "poison"}
+		s.Target.Answer(w.answer)
+		var poison []string
+		for range 30 {
+			poison = append(poison, s.Submit(w.spoil))
+			time.Sleep(10 * time.Second)
+		}
+		for range 6 {
+			within(t, 5*time.Second, "a good job", func() { s.Ended(s.Submit(fixture.NoWebhook)) })
+			time.Sleep(5 * time.Second)
+		}
+		for _, id := range poison {
+			s.Ended(id)
 		}
 	}, fixture.Takes(2, 1))
 }

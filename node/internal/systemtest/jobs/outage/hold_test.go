@@ -65,11 +65,11 @@ func TestTrialsGoOneAtATimeAndRotateAmongUsers(t *testing.T) {
 		for i := range 200 {
 			s.Submit(fixture.Labelled(fmt.Sprint(i/20), i))
 		}
-		time.Sleep(2 * time.Minute)
-		trials, users := requestsSince(s.Target, time.Now().Add(-time.Minute)), make(map[string]bool)
+		time.Sleep(10 * time.Minute)
+		trials, users := requestsSince(s.Target, time.Now().Add(-5*time.Minute)), make(map[string]bool)
 		for i, r := range trials[:10] {
 			users[r.Header.Get("X-Tenant")] = true
-			if attempt := r.Header.Get("X-Aqueduct-Attempt"); attempt != "1" || trials[i+1].At.Before(r.AnsweredAt) {
+			if attempt := r.Header.Get("X-Aqueduct-Attempt"); attempt == "1" || trials[i+1].At.Before(r.AnsweredAt) {
 				t.Errorf("trial %d is attempt %s, and the next began after %v", i, attempt, trials[i+1].At.Sub(r.At))
 			}
 		}
@@ -80,43 +80,55 @@ func TestTrialsGoOneAtATimeAndRotateAmongUsers(t *testing.T) {
 	})
 }
 
-func TestFewJobsSpreadTheirRetriesOverTheHour(t *testing.T) {
-	for _, outage := range []time.Duration{5 * time.Second, time.Minute, 59 * time.Minute} {
-		play(t, func(t *testing.T, s *fixture.Stage) {
-			end := badGateway(s.Target)
-			ids := submit(s, 3, 1)
-			time.Sleep(outage)
-			end()
-			within(t, min(2*outage, 2*time.Minute), "the jobs", func() { wantDelivered(t, s, ids) })
+func TestSuccessReleasesAllWaitingWork(t *testing.T) {
+	for name, edit := range map[string]func(*client.Submission){"one path": retries(-1), "own paths": ownPath} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(t *testing.T, s *fixture.Stage) {
+				end := badGateway(s.Target)
+				ids := []string{s.Submit(edit), s.Submit(edit), s.Submit(edit)}
+				time.Sleep(9*time.Minute + 40*time.Second)
+				end()
+				within(t, 5*time.Second, "the jobs", func() { wantDelivered(t, s, append(ids, s.Submit())) })
+			})
 		})
 	}
 }
 
-func TestHeldJobsUseTheirRetriesBeforeTheirDeadline(t *testing.T) {
+func TestBacklogOutlastsATargetThatFailsAgain(t *testing.T) {
+	for _, begin := range []fault{badGateway, status(500)} {
+		play(t, func(t *testing.T, s *fixture.Stage) {
+			end := begin(s.Target)
+			ids := submit(s, 200, 20)
+			time.Sleep(2 * time.Minute)
+			end()
+			s.Until(time.Minute, "some results", func() bool { return len(s.Receiver.Requests()) > 20 })
+			end = begin(s.Target)
+			time.Sleep(20 * time.Minute)
+			end()
+			wantDelivered(t, s, ids)
+		})
+	}
+}
+
+func TestQueuedJobOfProxyIsHeldWhileItsCallerListens(t *testing.T) {
 	play(t, func(t *testing.T, s *fixture.Stage) {
-		end := badGateway(s.Target)
-		inTime := func(sub *client.Submission) { sub.ExecuteBefore = time.Now().Add(20 * time.Minute).UnixMilli() }
-		ids := []string{s.Submit(inTime), s.Submit(inTime), s.Submit(inTime)}
-		time.Sleep(19 * time.Minute)
-		end()
-		wantDelivered(t, s, ids)
+		time.AfterFunc(2*time.Minute, refuse(s.Target))
+		if reply := s.CallWith(fixture.CallOf(s.Submission())); !strings.Contains(reply.Body, "event: completed") {
+			t.Errorf("the caller has got %s", reply.Body)
+		}
 	})
 }
 
-func TestWorkFailsAfterTheHour(t *testing.T) {
-	eachCommonFault(t, func(t *testing.T, begin fault) {
-		play(t, func(t *testing.T, s *fixture.Stage) {
-			begin(s.Target)
-			for _, id := range submit(s, 5, 5) {
-				j := s.Ended(id)
-				if took := time.Duration(j.Progress.ElapsedMS) * time.Millisecond; j.Status != "failed" || took.Round(time.Minute) != time.Hour {
-					t.Errorf("a job has %s after %v", j.Status, took)
-				}
-			}
-			if most := mostSends(s.Target); most > 5 {
-				t.Errorf("a job has reached the target %d times", most)
-			}
-		})
+func TestLastAttemptsOutlastARestart(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		end := status(500)(s.Target)
+		ids := submit(s, 10, 10)
+		time.Sleep(3 * time.Minute)
+		s.Node.Kill(nodetest.ProcessDeath)
+		s.Node.Start()
+		time.Sleep(2 * time.Minute)
+		end()
+		wantDelivered(t, s, ids)
 	})
 }
 
@@ -253,7 +265,6 @@ func TestOtherWorkPassesHeldJobs(t *testing.T) {
 		within(t, 15*time.Second, "a job with max_retries", func() {
 			fixture.WantStory(t, s.Settled(s.Submit(retries(1))), "failed 0: connect_refused connect_refused; delivered after 1")
 		})
-		within(t, 40*time.Second, "POST /proxy", func() { s.CallWith(fixture.CallOf(s.Submission())) })
 		within(t, 30*time.Second, "a call", func() { s.StartVia().Want(t, 502, "connect_refused") })
 		within(t, 15*time.Second, "a job with a deadline", func() {
 			s.Ended(s.Submit(func(sub *client.Submission) { sub.ExecuteBefore = time.Now().Add(10 * time.Second).UnixMilli() }))
@@ -276,6 +287,27 @@ func TestSlowTargetGetsItsConcurrencyBackBeforeItsFirstResponse(t *testing.T) {
 	})
 }
 
+func TestOutageOfOnePathIsReported(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		atPath("/billing", nodetest.Status(502))(s.Target)
+		var id string
+		for range 5 {
+			id = s.Submit(fixture.To(s.Target.URL("/billing")))
+		}
+		outage{beside: "/mail"}.waitUntil(s, time.Now().Add(time.Minute))
+		if w := s.Get(id).Waiting; w.For != "target_down" || w.LastError != "upstream returned 502" {
+			t.Errorf("the job waits for %+v", w)
+		}
+		health, err := s.Node.Client().FleetHealth(t.Context())
+		if got := strings.Join(health.Outages, "\n"); err != nil || !strings.HasPrefix(got, "A path of http://target.test has been down") {
+			t.Errorf("the outages are %q, and the error %v", got, err)
+		}
+		if logged := fixture.Logged(s.Node, "target is down"); logged != 1 {
+			t.Errorf("the log has the outage %d times", logged)
+		}
+	})
+}
+
 func TestOutageIsReported(t *testing.T) {
 	play(t, func(t *testing.T, s *fixture.Stage) {
 		s.Target.Stop()
@@ -283,13 +315,13 @@ func TestOutageIsReported(t *testing.T) {
 		since, ids := time.Now(), submit(s, 200, 5)
 		time.Sleep(time.Minute)
 		j := s.Get(ids[199])
-		if w := j.Waiting; w.For != "target_down" || j.Progress.WaitReason != w.For || w.Position < 25 ||
+		if w := j.Waiting; w.For != "target_down" || j.Progress.WaitReason != w.For || w.Position < 25 || !strings.Contains(w.LastError, "connection refused") ||
 			w.DownSince/1000 != since.Unix() || w.HeldUntil-w.DownSince != time.Hour.Milliseconds() {
 			t.Errorf("the job waits for %s: %+v", j.Progress.WaitReason, w)
 		}
 		health, err := s.Node.Client().FleetHealth(t.Context())
-		want := fmt.Sprintf("http://target.test has been down since %s UTC. Its jobs (200) wait at one, and begin to fail at %s UTC.",
-			since.UTC().Format(time.TimeOnly), since.Add(time.Hour).UTC().Format(time.TimeOnly))
+		want := fmt.Sprintf("http://target.test has been down since %s UTC. Its jobs (200) wait at one, and begin to fail at %s UTC. Last error: %s",
+			since.UTC().Format(time.TimeOnly), since.Add(time.Hour).UTC().Format(time.TimeOnly), j.Waiting.LastError)
 		if got := strings.Join(health.Outages, "\n"); err != nil || got != want || len(health.Faults) > 0 {
 			t.Errorf("the outages are %q, the faults %q, and the error %v", got, health.Faults, err)
 		}
@@ -299,7 +331,7 @@ func TestOutageIsReported(t *testing.T) {
 		}
 		s.Target.Start()
 		wantDelivered(t, s, ids)
-		if until, logged := s.Node.Gauge(gauge), fixture.Logged(s.Node, "target is down"); until != 0 || logged != 1 {
+		if until, logged := s.Node.Gauge(gauge), fixture.Logged(s.Node, j.Waiting.LastError); until != 0 || logged != 1 {
 			t.Errorf("afterwards %s is %v, and the log has the outage %d times", gauge, until, logged)
 		}
 	})

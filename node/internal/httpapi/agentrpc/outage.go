@@ -1,0 +1,59 @@
+package agentrpc
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+const (
+	// briefOutage is how long an agent waits for a target that is down before it is told. A restart takes less.
+	briefOutage = 10 * time.Second
+	// outageCheckInterval spaces the reads of a job for which an agent waits.
+	outageCheckInterval = 4 * time.Second
+)
+
+// describeOutage returns why a job waits for a target that is down, and since when. It returns "" for any other job.
+func describeOutage(j *client.Job) (text string, since time.Time) {
+	const format = "The target has been down since %s. The job stays queued. Last error: %s"
+	var cause string
+	if w, n := j.Waiting, len(j.Attempts); w != nil && w.DownSince != 0 {
+		since, cause = time.UnixMilli(w.DownSince), cmp.Or(w.LastError, "no server")
+	} else if n > 0 && !j.Status.Ended() && j.Attempts[n-1].Error == job.ConnectTimeout { // its next attempt is nearly always open
+		since, cause = time.UnixMilli(j.Attempts[n-1].StartedAt), string(job.ConnectTimeout)
+	} else {
+		return "", since
+	}
+	return fmt.Sprintf(format, since.UTC().Format(time.RFC3339), cause), since
+}
+
+// Waiter is Wait or WaitUnlessDown.
+type Waiter func(ctx context.Context, c *client.Client, id string, maxBytes int, progress func(data any)) (Outcome, error)
+
+// WaitUnlessDown is Wait, but returns the outcome of the unfinished job once its target has been down for some time.
+func WaitUnlessDown(ctx context.Context, c *client.Client, id string, maxBytes int, progress func(data any)) (Outcome, error) {
+	waiting, cancel := context.WithCancel(ctx)
+	held := make(chan Outcome, 1)
+	go func() {
+		defer close(held)
+		for pause := briefOutage; ctxtime.Sleep(waiting, pause); pause = outageCheckInterval {
+			j, err := c.Get(waiting, id)
+			if text, since := describeOutage(&j); err == nil && text != "" && time.Since(since) >= briefOutage {
+				held <- OutcomeOf(j)
+				cancel()
+				return
+			}
+		}
+	}()
+	outcome, err := Wait(waiting, c, id, maxBytes, progress)
+	cancel()
+	if queued, ok := <-held; ok && err != nil {
+		return queued, nil
+	}
+	return outcome, err
+}

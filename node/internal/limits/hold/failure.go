@@ -1,0 +1,98 @@
+package hold
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
+)
+
+// quick is the time within which a 502 or a closed connection means that no server took the request. It covers a proxy's usual
+// connect timeout of 3 s.
+const quick = 5 * time.Second
+
+// Failure is what an attempt says about its host.
+type Failure uint8
+
+// The failures. Those before Rejected say that there is no server.
+const (
+	Inconclusive Failure = iota
+	Unconnected          // no connection, so nothing was sent
+	BadHandshake         // like Unconnected, but a URL with the wrong scheme causes it too
+	Closed               // a proxy for TCP, such as Docker's, has accepted the connection and closed it
+	NoServer             // a proxy for HTTP has no server for the path
+	Rejected             // like NoServer, but the response is throttled or has Retry-After, which have their own rules for retries
+	Ran                  // the request has probably run
+)
+
+// Unsent reports whether the request cannot have reached the host.
+func (f Failure) Unsent() bool { return f == Unconnected || f == BadHandshake }
+
+// OfStatus classifies a response that took the given time. The statuses from 520 on are Cloudflare's.
+func OfStatus(status int, took time.Duration) Failure {
+	switch status {
+	case http.StatusBadGateway:
+		return IfQuick(NoServer, took)
+	case http.StatusServiceUnavailable, 521, 522, 523, 525, 526, 530:
+		return NoServer
+	case http.StatusInternalServerError, http.StatusGatewayTimeout, 520, 524:
+		return Ran
+	}
+	return Inconclusive
+}
+
+// IfQuick returns f, or Ran if the attempt took long enough for a server to have worked on it.
+func IfQuick(f Failure, took time.Duration) Failure {
+	if took < quick {
+		return f
+	}
+	return Ran
+}
+
+// Attempt is a failed attempt.
+type Attempt struct {
+	Failure Failure
+	Error   string // shown to all users of the host
+}
+
+// Work describes a job or a webhook before an attempt.
+type Work struct {
+	ID         [16]byte
+	User, Path uint64
+	Order      uint64    // sorts the work by its arrival in the queue
+	Tried      bool      // it has had an attempt
+	Spare      int       // attempts that it has left before its last
+	Capped     bool      // it has its own number of retries, which caps the attempts that connect
+	Deadline   time.Time // zero if it has none
+}
+
+// Verdict is what a failed attempt means for its work.
+type Verdict struct {
+	// Held is the hold in which the work now waits, if any. The hold then applies the backoff, so that a response can end it.
+	Held Period
+	// Free means that the attempt uses no retry.
+	Free bool
+	// ChargeFirst means that the work's first attempt counts after all. It was free because nothing was known yet.
+	ChargeFirst bool
+}
+
+// Period is the time for which work waits for a host. It is zero if the work does not wait.
+type Period struct {
+	Since, Until time.Time
+	// Error describes the latest failure.
+	Error string
+	// Partial is the number of jobs that wait, if the rest of the host works.
+	Partial int
+}
+
+// Overlap returns how much of the time between from and to is in the period.
+func (p Period) Overlap(from, to time.Time) time.Duration {
+	return max(earlier(p.Until, to).Sub(ratemath.Later(p.Since, from)), 0)
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}

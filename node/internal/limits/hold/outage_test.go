@@ -1,0 +1,337 @@
+package hold
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// scene drives an Outage as a queue does, on its own clock.
+type scene struct {
+	Outage[Work]
+	*testing.T
+	now time.Time
+}
+
+func newScene(t *testing.T) *scene {
+	t.Helper()
+	s := &scene{T: t, now: time.Unix(1e9, 0)}
+	s.Known, s.Limit, s.BackoffMax = true, DefaultTime, 5*time.Minute
+	return s
+}
+
+func work(n int) Work {
+	return Work{ID: [16]byte{byte(n + 1)}, Path: 1, Order: uint64(n), Spare: 3, Tried: true}
+}
+
+func (w Work) at(path uint64) Work { w.Path = path; return w }
+
+func (w Work) last() Work { w.Spare = 0; return w }
+
+func (s *scene) pass(d time.Duration) { s.now = s.now.Add(d) }
+
+func (s *scene) fail(w Work, f Failure) Verdict {
+	s.pass(time.Millisecond)
+	v := s.Fail(w, Attempt{Failure: f}, s.now, 0)
+	s.End(w.ID, w.Path, 0)
+	return v
+}
+
+// failAll fails the jobs from 0 to n-1, and returns them.
+func (s *scene) failAll(n int, f Failure) (all []Work) {
+	for i := range n {
+		all = append(all, work(i))
+		s.fail(work(i), f)
+	}
+	return all
+}
+
+func (s *scene) succeed(path uint64) {
+	s.pass(time.Millisecond)
+	s.Respond([16]byte{}, path, s.now, s.now)
+}
+
+func (s *scene) hold(all ...Work) {
+	for _, w := range all {
+		s.Add(w, w)
+	}
+}
+
+// next waits for the held work that may be sent first.
+func (s *scene) next() (sent []Work, waited time.Duration) {
+	began := s.now
+	for sent == nil {
+		var again time.Time
+		if sent, again = s.Next(s.now); sent == nil {
+			s.now = again
+		}
+	}
+	for _, w := range sent {
+		if s.Remove(w); !s.Admit(w, s.now) {
+			s.Fatalf("job %d is due, but not admitted", w.Order)
+		}
+	}
+	return sent, s.now.Sub(began)
+}
+
+// wait returns how long work waits before it is sent.
+func (s *scene) wait(w Work) time.Duration {
+	if s.Admit(w, s.now) {
+		return 0
+	}
+	s.hold(w)
+	_, waited := s.next()
+	return waited
+}
+
+// trials fails the held work for some time, and returns the last wait.
+func (s *scene) trials(d time.Duration, f Failure) (gap time.Duration) {
+	for end := s.now.Add(d); s.now.Before(end); {
+		var sent []Work
+		if sent, gap = s.next(); len(sent) != 1 {
+			s.Fatalf("%d trials at once", len(sent))
+		}
+		s.fail(sent[0], f)
+		s.hold(sent[0])
+	}
+	return gap
+}
+
+func (s *scene) want(ok bool, what string) {
+	s.Helper()
+	if !ok {
+		s.Error("want " + what)
+	}
+}
+
+func near(got, want time.Duration) bool { return (got - want).Abs() < 100*time.Millisecond }
+
+func TestClassification(t *testing.T) {
+	for want, statuses := range map[Failure][]int{NoServer: {502, 503, 521, 522, 523, 525, 526, 530}, Ran: {500, 504, 520, 524}, Inconclusive: {200, 404, 429, 501}} {
+		for _, status := range statuses {
+			if got := OfStatus(status, 3*time.Second); got != want {
+				t.Errorf("%d is failure %d, want %d", status, got, want)
+			}
+		}
+	}
+	if OfStatus(502, quick) != Ran || OfStatus(503, time.Minute) != NoServer {
+		t.Error("only a slow 502 has probably run")
+	}
+}
+
+func TestStreakThatMakesAnOutage(t *testing.T) {
+	for f, jobs := range map[Failure]int{Unconnected: 1, BadHandshake: 1, NoServer: 3, Closed: 3, Rejected: 3, Ran: 10} {
+		s := newScene(t)
+		s.failAll(jobs-1, f)
+		s.failAll(jobs-1, f)
+		s.want(!s.Holds(s.now), "no outage before enough different jobs have failed")
+		v := s.fail(work(jobs), f)
+		s.want(s.Holds(s.now) && v.Held.Until.Sub(s.now) > 59*time.Minute, "an outage")
+		s.want(v.Free == (f < Rejected), "a free attempt only without a server")
+		s.succeed(1)
+		s.want(!s.Holds(s.now) && !s.Failing(), "that a response ends it")
+	}
+}
+
+func TestUnknownHostIsNotAwaited(t *testing.T) {
+	s := newScene(t)
+	s.Known = false
+	s.want(!s.fail(work(0), Unconnected).Free, "no hold")
+	s.Named = true
+	s.want(!s.fail(work(0), BadHandshake).Free, "no hold for a wrong scheme")
+	s.want(s.fail(work(0), Unconnected).Free, "a hold for a named host")
+}
+
+func TestLoneJobKeepsItsBackoffForTenMinutes(t *testing.T) {
+	s, free := newScene(t), 0
+	began := s.now
+	for s.fail(work(0), NoServer).Free {
+		s.wait(work(0))
+		free++
+	}
+	s.want(free == 10 && near(s.now.Sub(began), grace), "ten free attempts in ten minutes")
+}
+
+func TestOwnRetriesCapTheAttemptsThatConnect(t *testing.T) {
+	s, w := newScene(t), work(0).last()
+	w.Capped = true
+	s.fail(work(0), NoServer)
+	s.want(near(s.wait(w), lastAttemptGap), "that the last attempt waits")
+	s.want(!s.fail(w, NoServer).Free && s.fail(w, Unconnected).Free, "a free attempt only without a connection")
+}
+
+func TestSuccessMakesAFailureTheJobsOwn(t *testing.T) {
+	s := newScene(t)
+	s.fail(work(0), NoServer)
+	s.fail(work(1).at(2), NoServer)
+	s.succeed(1)
+	s.want(s.fail(work(0), NoServer) == Verdict{ChargeFirst: true}, "that both attempts count")
+	s.want(s.fail(work(1).at(2), NoServer).Free, "that another path's success does not count")
+	s.want(!s.fail(work(1).at(2), Closed).Free, "that it does for a closed connection")
+
+	s = newScene(t)
+	drained := s.now
+	s.fail(work(0), NoServer)
+	s.Respond([16]byte{}, 1, drained, s.now)
+	s.want(s.fail(work(0), NoServer).Free, "that a request from before the failure does not count")
+}
+
+func TestOwnFailuresAreNoOutage(t *testing.T) {
+	s := newScene(t)
+	for i := range 20 {
+		s.fail(work(i), Ran)
+		s.succeed(1)
+	}
+	s.failAll(20, Ran)
+	s.want(!s.Holds(s.now), "no outage")
+}
+
+func TestSecondOutageHoldsTheWorkOfTheFirst(t *testing.T) {
+	s := newScene(t)
+	s.failAll(3, NoServer)
+	s.pass(50 * time.Minute)
+	s.succeed(1)
+	s.want(!s.fail(work(0), NoServer).Free, "that each recovery costs a retry")
+	s.failAll(3, NoServer)
+	s.want(s.Holds(s.now), "an outage")
+	s.pass(10 * time.Minute)
+	s.want(!s.fail(work(0), NoServer).Free, "that no job waits for more than the hold")
+}
+
+func TestPathStaysDownBesideOthersAndExpires(t *testing.T) {
+	s := newScene(t)
+	s.hold(s.failAll(3, NoServer)...)
+	s.want(!s.IsDown(2, s.now), "that a path that has not failed may work")
+	s.succeed(2)
+	s.trials(30*time.Minute, NoServer)
+	s.succeed(2)
+	s.Next(s.now)
+	s.want(!s.Holds(s.now) && s.IsDown(1, s.now) && s.Period(s.now).Partial > 0, "that only the path is down")
+	s.pass(30 * time.Minute)
+	for i := range 10 {
+		s.want(!s.fail(work(10+i), NoServer).Free && !s.Holds(s.now), "no further hold")
+	}
+}
+
+func TestTrialsSlowToFifteenSeconds(t *testing.T) {
+	for f, jobs := range map[Failure]int{Unconnected: 1, NoServer: 50, Ran: 50} {
+		s := newScene(t)
+		s.hold(s.failAll(jobs, f)...)
+		s.want(s.trials(8*time.Second, f) < 3*time.Second, "a short gap at first")
+		s.want(near(s.trials(3*time.Minute, f), maxGap), "15 s later")
+		s.succeed(1)
+		sent, waited := s.next()
+		s.want(len(sent) == jobs && waited == 0 && slices.IsSortedFunc(sent, func(a, b Work) int { return int(a.Order) - int(b.Order) }),
+			"that a success releases all work in its order")
+	}
+}
+
+func TestHostsRecoveryEndsTheBackoffAtAllPaths(t *testing.T) {
+	s := newScene(t)
+	for i := range 3 {
+		w := work(i).at(uint64(10 + i))
+		s.fail(w, NoServer)
+		s.hold(w)
+	}
+	s.trials(3*time.Minute, NoServer)
+	s.succeed(1)
+	sent, waited := s.next()
+	s.want(len(sent) == 3 && waited == 0, "all work at once")
+}
+
+func TestWorkThatHasNotFailedPasses(t *testing.T) {
+	untried := Work{ID: [16]byte{99}, Path: 1, Spare: 4}
+	for f, passesMany := range map[Failure]bool{Unconnected: false, NoServer: true, Ran: true} {
+		s := newScene(t)
+		s.failAll(9, f)
+		s.want(s.Admit(untried, s.now), "that it passes a few failures")
+		s.failAll(10, f)
+		s.want(s.Admit(untried, s.now) == passesMany, "that it waits only for a host that refuses many connections")
+	}
+}
+
+func TestLastAttemptsWait(t *testing.T) {
+	s := newScene(t)
+	s.failAll(10, Ran)
+	s.hold(work(0).last(), work(1).last(), work(2))
+	for range 30 {
+		sent, _ := s.next()
+		s.want(sent[0] == work(2), "the job that has retries")
+		s.fail(work(2), Ran)
+		s.hold(work(2))
+		s.failing[work(2).ID].backoff = 0
+	}
+	s.Remove(work(2))
+	sent, waited := s.next()
+	s.want(len(sent) == 1 && near(waited, lastAttemptGap), "one last attempt after some minutes")
+	s.fail(sent[0], Ran)
+	s.pass(time.Second)
+	s.TryNow(s.now)
+	_, waited = s.next()
+	s.want(waited == 0, "a trial when an operator asks")
+}
+
+func TestUsersAndPathsTakeTurns(t *testing.T) {
+	for _, other := range []Work{{ID: [16]byte{99}, User: 2, Path: 1, Order: 99, Spare: 3}, {ID: [16]byte{99}, Path: 2, Order: 99, Spare: 3}} {
+		s := newScene(t)
+		s.hold(s.failAll(50, Ran)...)
+		s.trials(3*time.Second, Ran)
+		s.fail(other, Ran)
+		s.pass(time.Second)
+		s.hold(other)
+		sent, _ := s.next()
+		s.want(sent[0] == other, "the other user or path")
+	}
+}
+
+func TestTrialInFlight(t *testing.T) {
+	s := newScene(t)
+	s.hold(s.failAll(20, NoServer)...)
+	s.trials(2*time.Minute, NoServer)
+	s.next()
+	sent, waited := s.next()
+	s.want(len(sent) > 5 && near(waited, time.Second), "further work once a trial is slower than all failures")
+	s.fail(sent[0], NoServer)
+	s.want(!s.Admit(sent[1], s.now), "single trials again if that work fails")
+
+	s = newScene(t)
+	s.hold(s.failAll(20, Ran)...)
+	s.End([16]byte{}, 1, time.Minute)
+	s.next()
+	sent, waited = s.next()
+	s.want(len(sent) == 1 && near(waited, maxGap), "that a trial that hangs delays the next by 15 s")
+}
+
+func TestWorkStopsWaitingBeforeItsDeadline(t *testing.T) {
+	s, w := newScene(t), work(0).last()
+	w.Deadline = s.now.Add(time.Minute)
+	s.failAll(10, Ran)
+	s.want(near(s.wait(w), time.Minute-lastChance), "an attempt 20 s before")
+	s.want(!s.fail(w, NoServer).Free, "that the attempt counts")
+}
+
+func TestRecalledOutageKeepsItsStart(t *testing.T) {
+	for _, f := range []Failure{Unconnected, Ran} {
+		s := newScene(t)
+		since := s.now.Add(-50 * time.Minute)
+		s.Recall(work(0), Attempt{Failure: f}, since, s.now)
+		s.want(s.Period(s.now).Since.Equal(since), "the old start")
+		s.succeed(1)
+		s.Recall(work(1), Attempt{Failure: f}, since, s.now)
+		s.want(s.Admit(work(1).last(), s.now), "that an outage that has ended is not recalled")
+	}
+}
+
+func TestOldFailuresAreForgotten(t *testing.T) {
+	s := newScene(t)
+	s.failAll(3, NoServer)
+	s.pass(2 * time.Hour)
+	s.Wake(func() time.Time { return s.now })
+	s.want(s.fail(work(5), Unconnected).Free, "a new hold for work after a quiet time")
+
+	s = newScene(t)
+	s.failAll(3, NoServer)
+	s.pass(2 * time.Hour)
+	s.fail(work(5).at(2), NoServer)
+	s.want(len(s.paths) == 1 && len(s.failing) == 1, "no state of old paths and jobs")
+}
