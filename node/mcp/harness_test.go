@@ -73,6 +73,7 @@ type result struct {
 	Reason            string `json:"reason"`
 	Duplicate         bool   `json:"duplicate"`
 	TimedOut          bool   `json:"timed_out"`
+	TargetDown        string `json:"target_down"`
 	ResponseStatus    int    `json:"response_status"`
 	Body              string `json:"body"`
 	BodyTruncated     bool   `json:"body_truncated"`

@@ -92,13 +92,12 @@ func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorCl
 func (t *target) noteResponse(turn *Turn, s *pace.Signal, now time.Time) {
 	o, started := &t.outage, cmp.Or(turn.slot.Started(), now)
 	responded := s.Status != 0 && failureOf(s, "", 0) == hold.Inconclusive
-	switch {
-	case responded:
+	if responded && o.Respond(turn.Entry.ID, turn.path, started, now) {
+		t.outageChanged(now)
+	}
+	if responded || s.MaxBacklog.Given() {
 		o.silentSince = time.Time{}
-		if o.Respond(turn.Entry.ID, turn.path, started, now) {
-			t.outageChanged(now)
-		}
-	case s.Failed || s.Down:
+	} else if s.Failed || s.Down {
 		o.silentSince = cmp.Or(o.silentSince, started)
 	}
 	if (responded || s.Status == http.StatusInternalServerError) && now.After(o.addAgainAt) {

@@ -211,6 +211,10 @@ func TestPathStaysDownBesideOthersAndExpires(t *testing.T) {
 	for i := range 10 {
 		s.want(!s.fail(work(10+i), NoServer).Free && !s.Holds(s.now), "no further hold")
 	}
+	for i := range 3 {
+		s.fail(work(30+i).at(3), NoServer)
+	}
+	s.want(s.Holds(s.now) && !s.fail(work(40), NoServer).Free, "no further hold in the outage of another path")
 }
 
 func TestTrialsSlowToFifteenSeconds(t *testing.T) {
@@ -271,6 +275,42 @@ func TestLastAttemptsWait(t *testing.T) {
 	s.want(waited == 0, "a trial when an operator asks")
 }
 
+func TestLastAttemptWaitsOnlyIfItMayCount(t *testing.T) {
+	s := newScene(t)
+	s.fail(work(20), NoServer)
+	s.succeed(1)
+	s.failAll(3, NoServer)
+	s.want(s.wait(work(0).last()) < 2*time.Second, "an early trial that is free")
+	s.fail(work(0), NoServer)
+	s.want(near(s.wait(work(20).last()), lastAttemptGap), "a wait for a job whose failures are its own")
+
+	s = newScene(t)
+	s.failAll(10, Ran)
+	s.want(!s.Admit(work(20).last(), s.now), "a wait for a job that has failed elsewhere")
+}
+
+func TestBackoffEndsEarly(t *testing.T) {
+	for name, end := range map[string]func(*scene){
+		"for an operator":      func(s *scene) { s.TryNow(s.now) },
+		"without a connection": func(s *scene) { s.fail(work(1), Unconnected) },
+		"for Retry-After":      func(s *scene) { s.failAll(3, Rejected); s.fail(work(0), Rejected) },
+	} {
+		s := newScene(t)
+		for range 9 {
+			s.fail(work(0), NoServer)
+		}
+		end(s)
+		s.want(s.wait(work(0)) < time.Second, "no backoff "+name)
+	}
+}
+
+func TestTrialsSpreadOverTheJobs(t *testing.T) {
+	s := newScene(t)
+	s.hold(s.failAll(50, Ran)...)
+	s.trials(5*time.Minute, Ran)
+	s.want(s.failures(work(0).ID) == 2, "one trial of the oldest job")
+}
+
 func TestUsersAndPathsTakeTurns(t *testing.T) {
 	for _, other := range []Work{{ID: [16]byte{99}, User: 2, Path: 1, Order: 99, Spare: 3}, {ID: [16]byte{99}, Path: 2, Order: 99, Spare: 3}} {
 		s := newScene(t)
@@ -308,6 +348,9 @@ func TestWorkStopsWaitingBeforeItsDeadline(t *testing.T) {
 	s.failAll(10, Ran)
 	s.want(near(s.wait(w), time.Minute-lastChance), "an attempt 20 s before")
 	s.want(!s.fail(w, NoServer).Free, "that the attempt counts")
+	other := work(1)
+	other.Deadline = w.Deadline
+	s.want(s.Admit(other, s.now), "that such jobs need no trial")
 }
 
 func TestRecalledOutageKeepsItsStart(t *testing.T) {

@@ -44,7 +44,7 @@ func (o *Outage[T]) plan(w *Work, now time.Time) (due time.Time, trialOf *scope)
 	if r == nil && w.Spare > 0 && !(unconnected && (w.Tried || len(s.jobs) == manyJobs)) {
 		return now, nil
 	}
-	if r != nil && !unconnected && r.failedAt.After(ratemath.Later(o.host.recoveredAt, o.forcedAt)) && !o.isOwn(o.paths[w.Path], r) {
+	if r != nil && !unconnected && r.failedAt.After(ratemath.Later(o.host.recoveredAt, o.forcedAt)) {
 		due = r.failedAt.Add(r.backoff)
 	}
 	usesRetry := !unconnected && (s.last.Failure >= Rejected || w.Capped || r != nil && o.isOwn(o.paths[w.Path], r))

@@ -1,0 +1,34 @@
+package mcp_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+func TestWaitReportsATargetThatIsDown(t *testing.T) {
+	for cause, begin := range map[string]func(*nodetest.Server){
+		"connection refused":    (*nodetest.Server).Stop,
+		"upstream returned 502": func(s *nodetest.Server) { s.Reply(nodetest.Status(502)) },
+	} {
+		nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+			target, a := f.Target("api.test"), connect(t, f, startNode(f, "one"))
+			a.call("aquifer_wait_job", args{"job_id": a.enqueue("before", target.URL("/"), nil)})
+			begin(target)
+			wait, began := args{"job_id": a.enqueue("during", target.URL("/"), nil)}, time.Now()
+			r := a.call("aquifer_wait_job", wait)
+			if took := time.Since(began); r.Status != "queued" || !r.TimedOut || !strings.Contains(r.TargetDown, cause) || took > 20*time.Second {
+				t.Errorf("after %v, the wait returned %+v", took, r)
+			}
+			if cause == "connection refused" {
+				target.Start()
+			}
+			target.Reply(nodetest.Status(200))
+			if r := a.call("aquifer_wait_job", wait); r.Status != "completed" {
+				t.Errorf("the next wait returned %+v", r)
+			}
+		})
+	}
+}
