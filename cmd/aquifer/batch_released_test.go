@@ -18,6 +18,8 @@ func TestBatchContinuesTheFilesOfV070(t *testing.T) { checkReleasedBatchFiles(t,
 func TestBatchContinuesTheFilesOfV080(t *testing.T) { checkReleasedBatchFiles(t, "v0.8.0") }
 func TestBatchContinuesTheFilesOfV090(t *testing.T) { checkReleasedBatchFiles(t, "v0.9.0") }
 
+func TestBatchContinuesTheFilesOfV0100(t *testing.T) { checkReleasedBatchFiles(t, "v0.10.0") }
+
 func checkReleasedBatchFiles(t *testing.T, release string) {
 	archive, err := zip.OpenReader("../../node/internal/systemtest/storage/testdata/released/" + release + "/command.zip")
 	if err != nil {

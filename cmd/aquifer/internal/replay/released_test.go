@@ -26,6 +26,8 @@ func TestFileOfV070IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.
 func TestFileOfV080IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.8.0.responses") }
 func TestFileOfV090IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.9.0.responses") }
 
+func TestFileOfV0100IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.10.0.responses") }
+
 // The scripts under node/internal/systemtest/storage/testdata/released made these files with real runs. They must never change.
 func checkReleasedFile(t *testing.T, path string) {
 	data, err := os.ReadFile(path)

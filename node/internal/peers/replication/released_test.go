@@ -15,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/revocation"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
 )
 
 // The fixtures of the releases, and the addresses in their jobs.
@@ -26,6 +27,7 @@ const (
 	fixturesV070     = "testdata/v0.7.0/"
 	fixturesV080     = "testdata/v0.8.0/"
 	fixturesV090     = "testdata/v0.9.0/"
+	fixturesV0100    = "testdata/v0.10.0/"
 	releasedKey      = "kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk"
 	releasedTarget   = "127.0.0.1:9000"
 	releasedReceiver = "127.0.0.1:9001"
@@ -51,12 +53,31 @@ func TestCopiesOfV090AreAdoptedAndTheirWorkRuns(t *testing.T) {
 	checkReleasedCopies(t, fixturesV090, "first", "second", "third")
 }
 
+func TestCopiesOfV0100AreAdoptedAndTheirWorkRuns(t *testing.T) {
+	checkReleasedCopies(t, fixturesV0100, "first", "second", "third")
+}
+
 func TestCopiedUsersOfV060CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV060) }
 func TestCopiedUsersOfV070CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV070) }
 func TestCopiedUsersOfV080CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV080) }
 func TestCopiedUsersOfV090CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV090) }
 
-func checkReleasedUsers(t *testing.T, fixtures string) {
+func TestCopiedUsersOfV0100CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV0100) }
+
+func TestCopiedUsageOfV0100IsRead(t *testing.T) {
+	written := time.Date(2027, time.January, 3, 8, 0, 0, 0, time.UTC)
+	l, _ := usage.Open(t.Context(), nil, slog.New(slog.DiscardHandler), written) // it has no store that could fail
+	if err := l.CompareCopies(t.Context(), releasedReplicator(t, fixturesV0100), written); err != nil {
+		t.Fatal(err)
+	}
+	got, err := l.Totals(t.Context(), usage.DayOf(written), usage.Key{Route: "site"})
+	if err != nil || len(got) != 2 || got[1].User != "ip-203.0.113.7" || got[1].Calls != 2 {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+// releasedReplicator returns a Replicator for a release's copies that has not started.
+func releasedReplicator(t *testing.T, fixtures string) *replication.Replicator {
 	w := worldWithCopies(t, fixtures)
 	r, err := replication.New(replication.Config{
 		Target: link.Target{URL: w.URL()}, Group: "default", NodeID: "a", Keys: []string{releasedKey}, Logger: slog.New(slog.DiscardHandler),
@@ -64,7 +85,12 @@ func checkReleasedUsers(t *testing.T, fixtures string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer r.Close()
+	t.Cleanup(r.Close)
+	return r
+}
+
+func checkReleasedUsers(t *testing.T, fixtures string) {
+	r := releasedReplicator(t, fixtures)
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
 	users, _ := revocation.Open(ctx, nil)
@@ -116,6 +142,10 @@ func TestBackupsOfV080RestoreAndTheirWorkRuns(t *testing.T) {
 
 func TestBackupsOfV090RestoreAndTheirWorkRuns(t *testing.T) {
 	checkReleasedBackups(t, fixturesV090, "first", "second", "third")
+}
+
+func TestBackupsOfV0100RestoreAndTheirWorkRuns(t *testing.T) {
+	checkReleasedBackups(t, fixturesV0100, "first", "second", "third")
 }
 
 func checkReleasedBackups(t *testing.T, fixtures string, ordered ...string) {

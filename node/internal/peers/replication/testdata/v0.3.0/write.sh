@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Writes the files of this folder, and the --resume file, into the current folder. It needs the ports 6390, 8090, 9000 and 9001.
 # An argument names the commit or the binary of a later release. ORDERED lists further jobs, which share an order key.
+# VISITORS lists the addresses of visitors to a site at the port 3000, which CONFIG_PATH must declare.
 set -euo pipefail
 old=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$old"' EXIT
@@ -45,6 +46,7 @@ for backend in sqlite pebble; do
 	hook=', "webhook_url": "http://127.0.0.1:9001/", "webhook_max_retries": 20'
 	submit completed
 	submit undelivered "$hook"
+	for visitor in ${VISITORS-}; do curl -fsS http://127.0.0.1:3000/ -H "X-Forwarded-For: $visitor" -d request; done
 	sleep 2
 	aquifer targets pause 127.0.0.1:9000
 	submit queued "$hook"
