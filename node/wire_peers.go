@@ -208,6 +208,7 @@ func (w *peerWiring) startReplication(ctx context.Context) error {
 	}
 	if w.cluster != nil {
 		node.Owner, node.Peers, node.Announce = w.cluster.OwnerOfJob, w.cluster, w.keys.Announce
+		node.Census = &w.census
 	}
 	return w.storage.replicator.Start(ctx, node)
 }

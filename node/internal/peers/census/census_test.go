@@ -131,3 +131,23 @@ func TestStoppedMemberCountsForBatchesOnlyIfItHasKeptSome(t *testing.T) {
 		t.Errorf("%v may have batches, and %v work", batches, work)
 	}
 }
+
+func TestClearedTimeOutlastsARestartButNotTheMembersNextProcess(t *testing.T) {
+	stored, now := records{}, time.Now().UnixMilli()
+	final := Entry{ID: "b", At: now, StartedAt: now - 5, Leaving: true, Stopped: true}
+	table := load(t, stored, final, Entry{ID: "uncopied", At: now, Jobs: 1, Uncopied: 1})
+	for _, id := range []string{"b", "uncopied", "stranger"} {
+		table.RecordCleared(id, 7)
+	}
+	table.save(t.Context())
+	table = load(t, stored, final)
+	if table.ClearedBefore("b") != 7 || table.ClearedBefore("uncopied") != 0 || len(table.others()) != 2 {
+		t.Errorf("got %+v", table.others())
+	}
+	if table.Record(Released, "", "b"); table.ClearedBefore("b") != 7 {
+		t.Error("the inheritance of a store has dropped the time")
+	}
+	if table.add(Entry{ID: "b", At: now + 60_000, StartedAt: now + 60_000}); table.ClearedBefore("b") != 0 {
+		t.Error("the time applies to a later process")
+	}
+}

@@ -55,6 +55,9 @@ type Entry struct {
 	LeftAt     int64    `json:"left_at,omitempty"`
 	Evidence   Evidence `json:"evidence,omitempty"`
 	EvidenceAt int64    `json:"evidence_at,omitempty"`
+	// ClearedBefore is a time on Valkey's clock. All work under an earlier renewal of the node's lease has ended or moved to other nodes'
+	// stores. v0.10.0 drops it.
+	ClearedBefore int64 `json:"cleared_before,omitempty"`
 }
 
 // Has reports whether there is any of the given evidence.
@@ -87,7 +90,10 @@ func (e Entry) version() int64 { return max(e.At, e.StartedAt) }
 // with returns the entry with evidence that was valid at a time.
 func (e Entry) with(evidence Evidence, at time.Time) Entry {
 	if evidence&Released != 0 { // a final report in the node's name, which v0.9.0 accepts too
-		e = Entry{ID: e.ID, Region: e.Region, Address: e.Address, At: max(at.UnixMilli(), e.version()+1), Leaving: true, Stopped: true, Evidence: e.Evidence}
+		e = Entry{
+			ID: e.ID, Region: e.Region, Address: e.Address, At: max(at.UnixMilli(), e.version()+1), Leaving: true, Stopped: true,
+			Evidence: e.Evidence, ClearedBefore: e.ClearedBefore,
+		}
 	}
 	e.Evidence, e.EvidenceAt = e.Evidence|evidence, max(at.UnixMilli(), e.version())
 	return e
@@ -100,6 +106,9 @@ func merge(a, b Entry) Entry {
 	}
 	if a.version() == b.version() {
 		a.LeftAt = max(a.LeftAt, b.LeftAt)
+	}
+	if a.StartedAt <= b.StartedAt { // a later process may use another Valkey, with another clock
+		a.ClearedBefore = max(a.ClearedBefore, b.ClearedBefore)
 	}
 	if b.EvidenceAt >= a.version() {
 		a.Evidence, a.EvidenceAt = a.Evidence|b.Evidence, max(a.EvidenceAt, b.EvidenceAt)

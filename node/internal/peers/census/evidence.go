@@ -39,6 +39,14 @@ func (t *Table) Record(evidence Evidence, region, id string) {
 	t.entries[nodeName{region, id}] = e.with(evidence, time.Now())
 }
 
+// RecordCleared sets Entry.ClearedBefore of a known member, unless it had jobs without a copy. An older snapshot may have those.
+func (t *Table) RecordCleared(id string, before int64) {
+	if e := t.member(id); e.ID != "" && e.Uncopied == 0 && !e.Unreplicated {
+		e.ClearedBefore = before
+		t.add(e)
+	}
+}
+
 // Probe reports whether a node responds at an address, and whether its port refuses connections. A member needs no address.
 func (t *Table) Probe(ctx context.Context, id, address string) (responds, refused bool) {
 	ctx, cancel := context.WithTimeout(liveness.WithKind(ctx, liveness.Probe), probeTimeout)

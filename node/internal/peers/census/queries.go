@@ -46,6 +46,12 @@ func (t *Table) Cleared(id string) bool {
 	return e.Has(TakenOver|Released) && !e.MayHold(Jobs)
 }
 
+// ClearedBefore returns that field of a member's entry.
+func (t *Table) ClearedBefore(id string) int64 { return t.member(id).ClearedBefore }
+
+// Stopped reports whether a member's latest report is the final one of its process.
+func (t *Table) Stopped(id string) bool { return t.member(id).Stopped }
+
 // Released reports whether a member's store was inherited or given up.
 func (t *Table) Released(id string) bool { return t.member(id).Has(Released) }
 

@@ -15,7 +15,8 @@
 // peers for such a job before it adopts a copy (finished_elsewhere.go).
 //
 // Each write raises a counter in the node's lease. A counter that has gone back shows that Valkey has lost data, and the node then
-// copies everything again (resync.go). Checkpoints do the same across restarts (checkpoint.go).
+// copies everything again (resync.go). Checkpoints do the same across restarts (checkpoint.go), and the fleet's table of nodes for
+// a node that is gone (cleared.go).
 //
 // A node is not taken over while it responds to a peer (members.go), and yields its lease to a new process with its ID
 // (succession.go). Another region can take over copies too (export.go). See docs/operate/replication.md.

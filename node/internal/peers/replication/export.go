@@ -57,6 +57,7 @@ for i = 4, #ARGV, 9 do
     holder = false
   end
   if not holder then
+    if not hasLease(to) then to = me end
     call('HSET', name, 'holder', to, 'moves', moves, 'finished', finished and '1' or keep, 'key', key, 'cipher', ARGV[3], 'job', job, 'state', state)
     if payload ~= '' then call('HSET', name, 'payload', payload, 'large', '1') end
     if key ~= '' and call('SET', index(key), id, 'NX') and finished then call('PEXPIRE', index(key), keep) end

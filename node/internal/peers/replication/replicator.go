@@ -81,8 +81,9 @@ type Node struct {
 	// Owner returns the ID of the member that owns a job's tenant, other than those in skip. It is nil without a cluster.
 	Owner    func(ctx context.Context, j *job.Job, skip []string) (string, error)
 	Draining func() bool
-	// Peers is nil without a cluster.
-	Peers Peers
+	// Peers and Census are nil without a cluster.
+	Peers  Peers
+	Census Census
 	// Announce is called with adopted jobs before they are stored. It is nil without a cluster.
 	Announce func(ctx context.Context, jobs []store.Handed)
 }
@@ -195,9 +196,10 @@ func (r *Replicator) Run(ctx context.Context) error {
 	var takingOver sync.WaitGroup // beside the adoption, so that the first jobs run while the others still move
 	defer takingOver.Wait()
 	takingOver.Go(func() {
+		var seen seenLeases
 		for range ctxtime.Rounds(ctx, r.interval()) {
 			if !r.node.Draining() && r.state().reachable() {
-				r.logFailure(ctx, r.takeOverLapsed(ctx))
+				r.logFailure(ctx, errors.Join(r.findCleared(ctx, &seen), r.takeOverLapsed(ctx)))
 			}
 		}
 	})

@@ -55,6 +55,7 @@ local function isFull()
 end
 local function isOutbox(holder) return holder and string.sub(holder, 1, 1) == '` + outboxPrefix + `' end
 local function renewedAt(node) return tonumber(call('ZSCORE', nodes, node)) end
+local function hasLease(node) return call('HEXISTS', lease(node), 'token') == 1 end
 local function moveToInbox(node)
   if call('EXISTS', held(node)) == 0 then return end
   if call('EXISTS', inbox(node)) == 0 then return call('RENAME', held(node), inbox(node)) end
@@ -321,18 +322,23 @@ return left
 `
 
 // moveScript moves copies from one node to the inboxes of others, and returns how many of them have work left. Its arguments are
-// the old holder, and each copy's ID, new holder and version. If the old holder is the caller, this is a handoff, and a copy whose
-// new holder does not replicate is deleted. Otherwise it is a takeover, which returns -1 if the old holder has a lease again.
+// the old holder, and each copy's ID, new holder or "" to delete it, and version. If the old holder is the caller, this is a handoff.
+// Otherwise it is a takeover, which returns -1 if the old holder has a lease again.
+//
+// A node without a lease gets no copy, because it may never read this inbox again: it does not replicate, has stopped, or has restarted
+// in another group. A handoff then deletes the copy, as that node has the job, and a takeover gives it to the caller.
 const moveScript = `
 local from, moved = ARGV[3], 0
 local handoff = from == me
 if not handoff and call('EXISTS', lease(from)) == 1 then return -1 end
+if not handoff and not hasLease(me) then return redis.error_reply('NOLEASE the lease must be renewed first') end
 isFull()
 for i = 4, #ARGV, 3 do
   local id, to, version = ARGV[i], ARGV[i + 1], tonumber(ARGV[i + 2])
   local c = call('HMGET', copy(id), 'holder', 'moves', 'finished')
   if handoff then call('HDEL', taken(from), id) end
-  if c[1] == from and renewedAt(to) then
+  if to ~= '' and not hasLease(to) then to = handoff and '' or me end
+  if c[1] == from and to ~= '' then
     local expiry = 0
     if c[3] == '1' then
       expiry = now + call('PTTL', copy(id))
@@ -345,7 +351,8 @@ for i = 4, #ARGV, 3 do
     call('HSET', copy(id), 'holder', to)
     unlist(from, id)
     call('ZADD', inbox(to), string.format('%d', expiry), id)
-  elseif c[1] == from and handoff then
+  elseif c[1] == from then
+    if not handoff then markTaken(from, id, (tonumber(c[2]) or 0) + 2) end
     delete(id, from)
   end
 end
@@ -362,7 +369,7 @@ return 0
 
 // scripts holds the compiled scripts.
 type scripts struct {
-	renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken, ordered, due, pick script
+	renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken, ordered, due, pick, cleared script
 
 	owners, usageVersions, readUsage, writeUsage, staleUsage, replaceUsage, readUsers, writeUsers script
 
@@ -380,5 +387,6 @@ func newScripts() scripts {
 		readUsers: newScript(readUsersScript), writeUsers: newScript(writeUsersScript), ordered: newScript(orderedScript),
 		due: newScript(dueScript), pick: newScript(pickScript), policy: newScript(policyScript), holders: newScript(holdersScript),
 		export: newScript(exportScript), importCopies: newScript(importScript), exported: newScript(exportedScript), left: newScript(leftScript),
+		cleared: newScript(clearedScript),
 	}
 }

@@ -60,12 +60,19 @@ func (r *Replicator) takeOver(ctx context.Context, node string, renewedAt int64,
 	case !r.hasReadable(node, left):
 		return 0, nil
 	}
+	outdated := r.isCleared(node, renewedAt)
+	if outdated {
+		r.cfg.Logger.Warn("valkey has returned to an older state; deleting the unfinished copies of a node that had no work left", "holder", node)
+	}
 	err = r.eachPage(ctx, node, func(page []jobCopy) error {
 		args := []string{node}
 		for _, c := range page {
 			owner, err := r.newOwner(ctx, c.Job, node)
 			if err != nil {
 				return err
+			}
+			if outdated && !c.Finished() {
+				owner = ""
 			}
 			args = append(args, c.Job.ID.String(), owner, "0")
 		}
