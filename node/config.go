@@ -66,6 +66,7 @@ type Config struct {
 	QueuedTTLSeconds    int   `env:"AQUIFER_QUEUED_TTL_SECONDS" envDefault:"86400" unit:"s" min:"1" max:"31536000" doc:"How long a job may stay unfinished when it has no execute_before."`
 	CompletedTTLSeconds int   `env:"AQUIFER_COMPLETED_TTL_SECONDS" envDefault:"1800" unit:"s" min:"1" max:"31536000" doc:"How long a completed job and its idempotency key are kept. If set, it also applies to earlier jobs while the store is full."`
 	FailedTTLSeconds    int   `env:"AQUIFER_FAILED_TTL_SECONDS" envDefault:"7200" unit:"s" min:"1" max:"31536000" doc:"How long a failed job and its idempotency key are kept, and any job after its webhook has failed or was rejected. If set, it also applies to earlier jobs while the store is full."`
+	UsageDays           int   `env:"AQUIFER_USAGE_DAYS" envDefault:"400" min:"1" max:"400" doc:"For how many days usage is kept, including today. A lower value deletes the earlier days."`
 
 	SpoolMaxBytes         int64 `env:"AQUIFER_SPOOL_MAX_BYTES" envDefault:"4294967296" unit:"bytes" min:"0" doc:"Disk space for responses that can be resumed; 0 keeps none. They also take at most a quarter of the free space. The oldest go first."`
 	SpoolResponseMaxBytes int64 `env:"AQUIFER_SPOOL_RESPONSE_MAX_BYTES" envDefault:"268435456" unit:"bytes" min:"0" doc:"The largest response that can be resumed."`

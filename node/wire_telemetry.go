@@ -73,6 +73,7 @@ func (w *telemetryWiring) build(ctx context.Context) (err error) {
 	if w.ledger, err = usage.Open(ctx, w.storage.pairs, w.deps.Logger, time.Now()); err != nil {
 		return fmt.Errorf("read usage: %w", err)
 	}
+	w.ledger.Days, w.ledger.HasLimit = w.cfg.UsageDays, w.hasLimit
 	w.register(feature{
 		Name: "usage", Run: w.ledger.Run,
 		Stop: func(deadline time.Time) error {
@@ -92,6 +93,17 @@ func (w *telemetryWiring) build(ctx context.Context) (err error) {
 	return nil
 }
 
+// hasLimit reports whether a route names a user, or a call's tokens count against a daily limit. Other calls under the entry for every
+// user do not qualify, because a client may make up any number of user IDs for them.
+func (w *telemetryWiring) hasLimit(key usage.Key, usesTokens bool) bool {
+	route := w.currentRoutes()[key.Route]
+	if route == nil {
+		return false
+	}
+	_, named := route.Users[key.User]
+	return named || usesTokens && route.LimitsOf(key.User).TokensPerDay > 0
+}
+
 func (w *telemetryWiring) newCallRecorder() *calls.Recorder {
 	c := calls.Config{Ledger: w.ledger, ModelOf: routing.ModelOf, Draining: w.draining.Load, Registerer: w.deps.Registry}
 	if w.cfg.LogCalls {
@@ -103,7 +115,7 @@ func (w *telemetryWiring) newCallRecorder() *calls.Recorder {
 func (w *telemetryWiring) addUsageCopies() {
 	w.register(feature{
 		Name: "usage key rotation",
-		Run:  func(ctx context.Context) error { usage.KeepEncrypted(ctx, w.storage.replicator); return nil },
+		Run:  func(ctx context.Context) error { w.ledger.KeepEncrypted(ctx, w.storage.replicator); return nil },
 	})
 	w.register(feature{
 		Name: "usage copies",

@@ -42,7 +42,11 @@ func (r *Recorder) records(j *job.Job) bool {
 func isCall(j *job.Job) bool { return j.Request.Route != "" && j.Request.Call != nil }
 
 func (r *Recorder) keyOf(j *job.Job) usage.Key {
-	return usage.Key{User: j.Request.UserID, Route: j.Request.Route, Model: r.cfg.ModelOf(j.Request.Call)}
+	key := usage.Key{User: j.Request.UserID, Route: j.Request.Route, Model: r.cfg.ModelOf(j.Request.Call)}
+	if key.Model == "" && j.Request.Call.InputTokens == 0 {
+		return r.cfg.Ledger.PlainKey(key)
+	}
+	return key
 }
 
 // RequestEnded counts the tokens of one request of a job, and sets the request's Model. A provider bills them even if the job is
@@ -144,7 +148,7 @@ func failureOf(end *job.End, last *Request) string {
 func logAttrs(j *job.Job, key usage.Key, end *job.End, last *Request) []slog.Attr {
 	attempt := cmp.Or(end.Last, new(job.Attempt))
 	attrs := []slog.Attr{
-		slog.String("job_id", j.ID.String()), slog.String("user_id", key.User),
+		slog.String("job_id", j.ID.String()), slog.String("user_id", j.Request.UserID),
 		slog.String("route", key.Route), slog.String("model", key.Model), slog.String("backend", last.Backend),
 		slog.Int("status", attempt.Status), slog.Int("attempt", attempt.Number),
 		slog.Int64("wait_ms", waitOf(j, end).Milliseconds()), slog.Int64("duration_ms", end.At-j.CreatedAt),

@@ -75,10 +75,10 @@ func (l *Ledger) KeepCopies(ctx context.Context, copies Copies, hasRoutes func()
 }
 
 // KeepEncrypted moves the copies to the current encryption key until ctx ends, because usage outlasts a key rotation.
-func KeepEncrypted(ctx context.Context, copies Copies) {
+func (l *Ledger) KeepEncrypted(ctx context.Context, copies Copies) {
 	for {
 		now, wait := time.Now(), reencryptInterval
-		if copies.ReencryptUsage(ctx, firstKept(now), DayOf(now)) != nil {
+		if copies.ReencryptUsage(ctx, l.firstKept(now), DayOf(now)) != nil {
 			wait = compareInterval
 		}
 		if !ctxtime.Sleep(ctx, wait) {
@@ -89,7 +89,7 @@ func KeepEncrypted(ctx context.Context, copies Copies) {
 
 // CompareCopies writes the rows that the copies lack, and reads those that the ledger lacks, starting with today's.
 func (l *Ledger) CompareCopies(ctx context.Context, copies Copies, now time.Time) error {
-	return l.compareCopies(ctx, copies, firstKept(now), now)
+	return l.compareCopies(ctx, copies, l.firstKept(now), now)
 }
 
 func (l *Ledger) compareCopies(ctx context.Context, copies Copies, from Day, now time.Time) error {
@@ -99,6 +99,9 @@ func (l *Ledger) compareCopies(ctx context.Context, copies Copies, from Day, now
 		for writer, version := range copied[day] {
 			if version <= mine[day][writer] {
 				continue
+			}
+			if err := l.makeRoom(ctx, now); err != nil && day < DayOf(now) {
+				return err
 			}
 			if err := l.readCopies(ctx, copies, day, writer); err != nil {
 				return err
@@ -126,9 +129,10 @@ func (l *Ledger) readCopies(ctx context.Context, copies Copies, day Day, writer 
 
 // writeCopies writes the rows since from that the copies lack. It returns the versions that the copies had before.
 func (l *Ledger) writeCopies(ctx context.Context, copies Copies, from Day, now time.Time) (map[Day]map[uint64]uint64, error) {
+	from = max(from, l.firstKept(now))
 	copied, err := copies.UsageVersions(ctx, from, DayOf(now))
 	for day, mine := range l.vectors(from) {
-		ttl := time.Duration(day-firstKept(now)+1) * 24 * time.Hour
+		ttl := time.Duration(day-l.firstKept(now)+1) * 24 * time.Hour
 		for writer, version := range mine {
 			if after := copied[day][writer]; err == nil && version > after {
 				err = l.writeRows(ctx, copies, Write{Day: day, Writer: writer, After: after, TTL: ttl})

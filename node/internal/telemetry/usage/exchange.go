@@ -33,10 +33,14 @@ type delta struct {
 }
 
 // exchange gets the rows since from that this node lacks, and sends those that the peer lacks. Both nodes may keep counting, so it
-// ends with what they had at its start.
-func (l *Ledger) exchange(ctx context.Context, from Day, send func(message) (message, error)) error {
+// ends with what they had at its start. If the store takes no more history, it exchanges today's rows and returns that error.
+func (l *Ledger) exchange(ctx context.Context, from Day, now time.Time, send func(message) (message, error)) error {
 	var request message
+	var saveErr error
 	for first := true; ; first = false {
+		if err := l.makeRoom(ctx, now); err != nil {
+			from, saveErr = DayOf(now), err
+		}
 		request.From, request.Vectors = from, l.vectors(from)
 		response, err := send(request)
 		if err != nil {
@@ -45,7 +49,7 @@ func (l *Ledger) exchange(ctx context.Context, from Day, send func(message) (mes
 		l.merge(response.Deltas)
 		peerLacksRows := request.More || first && len(response.Vectors) > 0
 		if !peerLacksRows && !response.More {
-			return nil
+			return saveErr
 		}
 		if request, err = l.changesAfter(ctx, response.Vectors); err != nil {
 			return err
@@ -56,7 +60,10 @@ func (l *Ledger) exchange(ctx context.Context, from Day, send func(message) (mes
 // respond is the peer's side of exchange.
 func (l *Ledger) respond(ctx context.Context, request message, now time.Time) (message, error) {
 	l.merge(request.Deltas)
-	from := max(request.From, firstKept(now))
+	from := max(request.From, l.firstKept(now))
+	if l.makeRoom(ctx, now) != nil { // Run logs a failing store
+		from = DayOf(now)
+	}
 	mine := l.vectors(from)
 	behind := make(map[Day]vector)
 	for day, v := range mine {

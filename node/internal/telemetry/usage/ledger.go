@@ -16,11 +16,13 @@ import (
 // retentionDays lets a month be compared with the same month of the previous year.
 const retentionDays = 400
 
-// firstKept returns the oldest day that has not expired.
-func firstKept(now time.Time) Day { return DayOf(now) - retentionDays + 1 }
-
-// Ledger holds a node's copy of the fleet's usage. It is safe for concurrent use.
+// Ledger holds a node's copy of the fleet's usage. Its exported fields may be set before its first use. It is safe for concurrent use.
 type Ledger struct {
+	// Days is the number of days that are kept, including today.
+	Days int
+	// HasLimit reports whether a user needs a row even in a full table, for a call with or without tokens. It must take no lock.
+	HasLimit func(key Key, usesTokens bool) bool
+
 	store   store.KeyValues // nil if all rows stay in memory
 	corrupt *alarm.Alarm
 	failed  *alarm.Alarm
@@ -35,7 +37,7 @@ type Ledger struct {
 // Open reads the version vectors and today's rows from s, which may be nil.
 func Open(ctx context.Context, s store.KeyValues, logger *slog.Logger, now time.Time) (*Ledger, error) {
 	l := &Ledger{
-		store: s, days: map[Day]*table{},
+		Days: retentionDays, HasLimit: func(Key, bool) bool { return false }, store: s, days: map[Day]*table{},
 		corrupt: alarm.New(logger, "usage record is unreadable"), failed: alarm.New(logger, "usage not saved; it stays in memory"),
 	}
 	if s == nil {
@@ -47,12 +49,15 @@ func Open(ctx context.Context, s store.KeyValues, logger *slog.Logger, now time.
 	return l, nil
 }
 
+// firstKept returns the oldest day that has not expired.
+func (l *Ledger) firstKept(now time.Time) Day { return DayOf(now) - Day(l.Days) + 1 }
+
 // Add counts calls of this node.
 func (l *Ledger) Add(key Key, c Counts, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.added++
-	l.tableOf(DayOf(now)).add(key, c)
+	l.tableOf(DayOf(now)).add(key, c, l.HasLimit)
 }
 
 // TokensToday returns the input and output tokens of a user's finished attempts on a route. It reads only memory, and has the tokens
@@ -86,15 +91,23 @@ type Total struct {
 
 // Totals returns the usage of a day, sorted by key. It selects the keys that match the fields that filter sets.
 func (l *Ledger) Totals(ctx context.Context, day Day, filter Key) ([]Total, error) {
+	return l.totalsBy(ctx, day, filter, ownKey)
+}
+
+func ownKey(r *row) Key { return r.Key }
+
+// totalsBy is Totals, but adds up the selected rows under the keys that keyOf returns.
+func (l *Ledger) totalsBy(ctx context.Context, day Day, filter Key, keyOf func(*row) Key) ([]Total, error) {
 	matches := func(value, wanted string) bool { return wanted == "" || value == storable(wanted) }
 	rows, err := l.rowsOf(ctx, day, func(r *row) bool {
 		return matches(r.Key.User, filter.User) && matches(r.Key.Route, filter.Route) && matches(r.Key.Model, filter.Model)
 	})
 	sums := make(map[Key]Total)
 	for _, r := range rows {
-		sum := Total{r.Key, sums[r.Key].Counts}
+		key := keyOf(&r)
+		sum := Total{key, sums[key].Counts}
 		sum.add(r.Counts)
-		sums[r.Key] = sum
+		sums[key] = sum
 	}
 	return slices.SortedFunc(maps.Values(sums), func(a, b Total) int {
 		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Route, b.Route), cmp.Compare(a.Model, b.Model))

@@ -91,7 +91,7 @@ func exchangeWith(t *testing.T, l *Ledger, now time.Time, peer func() *Ledger) {
 		must(t, cbor.Unmarshal(encoded, &received))
 		return received
 	}
-	must(t, l.exchange(t.Context(), firstKept(now), func(request message) (message, error) {
+	must(t, l.exchange(t.Context(), l.firstKept(now), now, func(request message) (message, error) {
 		response, err := peer().respond(t.Context(), transmit(request), now)
 		return transmit(response), err
 	}))

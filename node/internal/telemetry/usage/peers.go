@@ -54,7 +54,7 @@ func (s *Syncer) update(ctx context.Context, id string, last *lastExchange) {
 		return
 	}
 	now := time.Now()
-	from := max(last.day-1, firstKept(now)) // a call that ended just before midnight may be added after it
+	from := max(last.day-1, s.ledger.firstKept(now)) // a call that ended just before midnight may be added after it
 	if s.exchangeWith(ctx, id, from) == nil {
 		*last = lastExchange{DayOf(now), added}
 	}
@@ -72,7 +72,7 @@ func (s *Syncer) Refresh(ctx context.Context, from Day) (missing []string) {
 func (s *Syncer) exchangeWith(ctx context.Context, id string, from Day) error {
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
-	return s.ledger.exchange(ctx, from, func(request message) (message, error) {
+	return s.ledger.exchange(ctx, from, time.Now(), func(request message) (message, error) {
 		return exchange.Send(ctx, s.Peers, id, PeerPath, request)
 	})
 }

@@ -2,6 +2,7 @@ package usage
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -22,6 +23,8 @@ const (
 	maxReportRows = 100_000
 )
 
+var errTooLong = fmt.Errorf("a report has at most %d rows", maxReportRows)
+
 // Reporter serves GET /usage.
 type Reporter struct {
 	Ledger  *Ledger
@@ -31,27 +34,25 @@ type Reporter struct {
 
 // ServeHTTP implements http.Handler.
 func (h *Reporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	q, err := parseQuery(r.URL.RawQuery, time.Now())
+	now := time.Now()
+	q, err := parseQuery(r.URL.RawQuery, now)
 	if err != nil {
 		httpjson.Error(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	report := usagewire.Report{Usage: []usagewire.Row{}}
+	q.from = max(q.from, h.Ledger.firstKept(now))
+	var report usagewire.Report
 	report.MissingNodes, report.MissingRegions = h.refresh(r.Context(), q.from)
-	for day := q.from; day <= q.to; day++ {
-		totals, err := h.Ledger.Totals(r.Context(), day, q.filter)
-		if err != nil {
-			httpjson.Error(w, http.StatusServiceUnavailable, "usage cannot be read now: "+err.Error())
-			return
-		}
-		if len(report.Usage)+len(totals) > maxReportRows {
-			httpjson.Error(w, http.StatusBadRequest,
-				fmt.Sprintf("a report has at most %d rows, so to must be %s or earlier, got %s", maxReportRows, day-1, q.to))
-			return
-		}
-		for _, t := range totals {
-			report.Usage = append(report.Usage, wireRow(day, t))
-		}
+	if report.Usage, err = h.rows(r.Context(), q, ownKey); errors.Is(err, errTooLong) {
+		report.Usage, err = h.rows(r.Context(), q, withoutAddress)
+	}
+	switch {
+	case errors.Is(err, errTooLong):
+		httpjson.Error(w, http.StatusBadRequest, err.Error())
+		return
+	case err != nil:
+		httpjson.Error(w, http.StatusServiceUnavailable, "usage cannot be read now: "+err.Error())
+		return
 	}
 	if q.filter.User == "" { // the report of one user reveals nothing about the others
 		usagewire.SetShares(report.Usage)
@@ -62,6 +63,24 @@ func (h *Reporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "text/csv; charset=utf-8")
 	_ = usagewire.WriteCSV(w, report.Usage) // the client has gone
+}
+
+// rows returns the rows of a report, added up under the keys that keyOf returns.
+func (h *Reporter) rows(ctx context.Context, q query, keyOf func(*row) Key) ([]usagewire.Row, error) {
+	rows := []usagewire.Row{}
+	for day := q.from; day <= q.to; day++ {
+		totals, err := h.Ledger.totalsBy(ctx, day, q.filter, keyOf)
+		if err != nil {
+			return nil, err
+		}
+		if len(rows)+len(totals) > maxReportRows {
+			return nil, fmt.Errorf("%w, so to must be %s or earlier, got %s", errTooLong, day-1, q.to)
+		}
+		for _, t := range totals {
+			rows = append(rows, wireRow(day, t))
+		}
+	}
+	return rows, nil
 }
 
 // refresh gets the latest rows, and returns the members and the regions that have not responded.
@@ -118,7 +137,7 @@ func parseQuery(raw string, now time.Time) (q query, _ error) {
 	if params.Get("to") != "" && q.from > q.to {
 		return q, fmt.Errorf("from must not be after to, got %s and %s", q.from, q.to)
 	}
-	q.from, q.to = max(q.from, firstKept(now)), min(q.to, today)
+	q.to = min(q.to, today)
 	q.filter = Key{User: params.Get("user_id"), Route: params.Get("route"), Model: params.Get("model")}
 	q.csv = params.Get("format") == "csv"
 	return q, nil

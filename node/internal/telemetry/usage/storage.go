@@ -15,8 +15,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// saveInterval bounds the usage that a crash loses.
-const saveInterval = 2 * time.Second
+const (
+	// saveInterval bounds the usage that a crash loses.
+	saveInterval = 2 * time.Second
+	// maxUnsavedHistory is the number of rows of past days from which the node saves them before it reads more.
+	maxUnsavedHistory = 10_000
+)
 
 // The store has two kinds of record, both in CBOR. Every later release must read them.
 //
@@ -116,6 +120,25 @@ func (l *Ledger) Save(ctx context.Context, now time.Time) error {
 	return nil
 }
 
+// makeRoom bounds the memory of a node that reads a long history from its peers or from Valkey. After an error, as on a full disk, the
+// caller must read only today's rows.
+func (l *Ledger) makeRoom(ctx context.Context, now time.Time) error {
+	unsaved := 0
+	l.mu.Lock()
+	for day, t := range l.days {
+		if day < DayOf(now) {
+			unsaved += len(t.unsaved)
+		}
+	}
+	l.mu.Unlock()
+	if unsaved < maxUnsavedHistory {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*saveInterval) // for a stalled disk
+	defer cancel()
+	return l.Save(ctx, now)
+}
+
 // unsavedDay is a copy of what the store lacks of one day.
 type unsavedDay struct {
 	day      Day
@@ -129,7 +152,7 @@ func (l *Ledger) sweep(now time.Time) (changed []unsavedDay, expired []Day) {
 	defer l.mu.Unlock()
 	for day, t := range l.days {
 		switch {
-		case day < firstKept(now):
+		case day < l.firstKept(now):
 			expired = append(expired, day)
 		case l.store == nil:
 		case len(t.unsaved) > 0:

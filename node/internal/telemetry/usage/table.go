@@ -8,7 +8,8 @@ import (
 // Other stands for the models or users that a day has no more rows for.
 const Other = "(other)"
 
-// The bounds on a day's rows. Models are merged first, because a user's daily limit needs the user's total.
+// The bounds on a day's rows. Models are merged first, because a user's daily limit needs the user's total. A user with a limit gets
+// a row beyond them.
 const (
 	maxModelsPerUser = 100 // on one route; a client may name any model
 	maxModelRows     = 10_000
@@ -43,11 +44,11 @@ func newTable(stored vector) *table {
 }
 
 // add counts calls of this node.
-func (t *table) add(key Key, c Counts) {
+func (t *table) add(key Key, c Counts, hasLimit func(Key, bool) bool) {
 	t.versions[t.writer]++
 	r := t.own[key]
 	if r == nil {
-		r = t.rowFor(t.bounded(key))
+		r = t.rowFor(t.bounded(key, hasLimit(key, c.Tokens() > 0)))
 	}
 	r.Version = t.versions[t.writer]
 	r.Counts.add(c)
@@ -56,11 +57,12 @@ func (t *table) add(key Key, c Counts) {
 }
 
 // bounded returns the key under which the calls of a key without a row are counted.
-func (t *table) bounded(key Key) Key {
+func (t *table) bounded(key Key, hasLimit bool) Key {
 	key.User, key.Model = storable(key.User), storable(key.Model)
 	user := t.users[userKey{key.Route, key.User}]
 	switch {
-	case user == nil && len(t.rows) >= maxUserRows:
+	case key.User == Visitors && key.Model == "": // one row for each route
+	case user == nil && len(t.rows) >= maxUserRows && !hasLimit:
 		key.User, key.Model = Other, Other
 	case len(t.rows) >= maxModelRows, user != nil && user.ownRows >= maxModelsPerUser:
 		key.Model = Other
