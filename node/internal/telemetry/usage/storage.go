@@ -113,7 +113,9 @@ func (l *Ledger) Save(ctx context.Context, now time.Time) error {
 		}
 	}
 	for _, day := range expired {
-		if err := l.expire(ctx, day); err != nil {
+		if err := l.expire(ctx, day); errors.Is(err, context.DeadlineExceeded) {
+			break // the next call continues; many days expire at once if Days is lowered
+		} else if err != nil {
 			return err
 		}
 	}
