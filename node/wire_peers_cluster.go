@@ -207,7 +207,7 @@ func (w *peerWiring) plainBasis(route *routing.Route) congestion.Basis {
 		return congestion.OtherLimit
 	}
 	switch target := route.Target(); {
-	case route.HasKeys, route.HasRegions(), len(route.Users) > 0, !w.limits.policy.Unlimited(job.Lane{Target: target}.Host()):
+	case route.HasKeys, route.HasRegions() && w.regions != nil, len(route.Users) > 0, !w.limits.policy.Unlimited(job.Lane{Target: target}.Host()):
 		return congestion.OtherLimit
 	case route.Pool != "":
 		return w.pool.registry.Basis(route.Pool)

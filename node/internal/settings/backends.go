@@ -151,7 +151,7 @@ func (f File) checkBackends(backends []routing.Backend, path string, r *Report) 
 	for i, b := range backends {
 		at, before := backendPath(path, i), len(r.Problems)
 		if b.Regions != nil {
-			f.checkRegions(b, at, r)
+			f.checkRegions(b, backends, at, r)
 			continue
 		}
 		f.checkLocation(b, at+".url", r)

@@ -31,15 +31,17 @@ func (names *regionNames) UnmarshalYAML(n *yaml.Node) (err error) {
 	return err
 }
 
-// checkRegions reports the invalid values of an entry with regions.
-func (f File) checkRegions(b routing.Backend, path string, r *Report) {
+// checkRegions reports the invalid values of an entry with regions. A lone region accepts "all" if the route works without the entry,
+// so that one file suits a fleet of any size.
+func (f File) checkRegions(b routing.Backend, all []routing.Backend, path string, r *Report) {
 	invalid := func(name string) bool {
 		return redirect.CheckName(name) != nil || name == routing.AllRegions && len(b.Regions) > 1
 	}
 	if len(b.Regions) == 0 || slices.ContainsFunc(b.Regions, invalid) {
 		r.Reject(path+".regions", regionsRule, "["+strings.Join(b.Regions, ", ")+"]")
 	}
-	if !f.HasRegions {
+	isLocal := func(b routing.Backend) bool { return b.Regions == nil && b.SpillAfter == 0 }
+	if !f.HasRegions && (!slices.Contains(b.Regions, routing.AllRegions) || !slices.ContainsFunc(all, isLocal)) {
 		r.AddError(path+".regions", errors.New("the node has no regions; set AQUIFER_REGION and AQUIFER_REGIONS, or remove the entry"))
 	}
 	hasLimits := b.MaxConcurrent != 0 || b.Adaptive || b.RPM != 0 || b.TPM != 0

@@ -45,7 +45,19 @@ func TestBrokenRegions(t *testing.T) {
 			t.Errorf("%s: got %v", tt.route, err)
 		}
 	}
-	if _, err := configWithKeyFile(t, `backends: [{regions: all}]`, ""); err == nil || !strings.Contains(err.Error(), "set AQUIFER_REGION") {
-		t.Errorf("without regions: got %v", err)
+}
+
+func TestLoneRegionAcceptsAllRegionsBesideItsOwnBackend(t *testing.T) {
+	for backends, valid := range map[string]bool{
+		`{url: "http://a.test"}, {regions: all, spill_after: 2s}`: true,
+		`{url: "http://a.test"}, {regions: all}`:                  true,
+		`{url: "http://a.test"}, {regions: [ams]}`:                false,
+		`{url: "http://a.test", spill_after: 2s}, {regions: all}`: false,
+		`{regions: all}`: false,
+	} {
+		_, err := configWithKeyFile(t, "backends: ["+backends+"]", "")
+		if valid != (err == nil) || !valid && !strings.Contains(err.Error(), "set AQUIFER_REGION") {
+			t.Errorf("%s: got %v", backends, err)
+		}
 	}
 }
