@@ -3,6 +3,7 @@ package rebalance
 import (
 	"context"
 	"encoding/json"
+	"math"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/handoff"
@@ -24,7 +25,8 @@ type plan struct {
 	*Service
 	long     map[backlog]bool
 	terms    map[ownerTarget]*terms
-	assigned map[string]bool // by user: whether the owner gets the new jobs too
+	assigned map[string]bool           // by user: whether the owner gets the new jobs too
+	lengths  map[string]map[uint64]int // by target: the result of queueLengths at this node
 
 	// The store lists one tenant queue after another. fits says whether its owner has room for the current one.
 	lane job.Lane
@@ -42,7 +44,10 @@ type backlog struct {
 type ownerTarget struct{ owner, target, route string }
 
 func newPlan(s *Service) *plan {
-	return &plan{Service: s, long: make(map[backlog]bool), terms: make(map[ownerTarget]*terms), assigned: make(map[string]bool)}
+	return &plan{
+		Service: s, long: make(map[backlog]bool), terms: make(map[ownerTarget]*terms), assigned: make(map[string]bool),
+		lengths: make(map[string]map[uint64]int),
+	}
 }
 
 // destination returns the member to which work returns, or false if it stays.
@@ -79,7 +84,7 @@ func (p *plan) waitsLong(h store.Handed) bool {
 	return long || time.Until(due) >= longWait
 }
 
-// takes reports whether the owner would treat work as this node does, and has room for it.
+// takes reports whether the owner would treat work as this node does, has room for it, and would not put it far back.
 func (p *plan) takes(ctx context.Context, owner string, h store.Handed) bool {
 	j, target := h.Job, h.Place().Lane.Target
 	isOtherServer := func(target string) bool { return job.TagOf(owner) != j.ID.NodeTag() && p.Mover.Monitor.IsLocal(target) }
@@ -94,7 +99,22 @@ func (p *plan) takes(ctx context.Context, owner string, h store.Handed) bool {
 	}
 	t := p.ask(ctx, ownerTarget{owner, target, j.Request.Route})
 	inBacklog := h.Line() == job.Calls && !h.State.Delayed()
-	return t.Takes && (!inBacklog || p.reserveRoom(t, h))
+	return t.Takes && !p.fallsBehind(t, h) && (!inBacklog || p.reserveRoom(t, h))
+}
+
+// fallsBehind reports whether a job that is due would join a longer tenant queue at its owner. The jobs there are usually newer, and
+// keep the owner busy anyway. The lengths are those before the move, so that a queue stays or moves as a whole.
+func (p *plan) fallsBehind(t *terms, h store.Handed) bool {
+	lane := h.Job.Lane()
+	isDue := h.DueAt() == 0 || h.State.Parked() && h.Job.Request.ExecuteAfter <= time.Now().UnixMilli()
+	if h.Line() != job.Calls || !isDue {
+		return false
+	}
+	if p.lengths[lane.Target] == nil {
+		p.lengths[lane.Target] = p.queueLengths(lane.Target, math.MaxInt)
+	}
+	tenant := lane.Tenant.Name().Owner
+	return t.Queues[tenant] > p.lengths[lane.Target][tenant]
 }
 
 // reserveRoom counts a job against its owner's backlog limit. A tenant queue moves as a whole or not at all, to keep its order.

@@ -12,6 +12,9 @@ import (
 // Path is the route at which an owner says whether it takes the work for a target. An earlier release responds with 404, and gets none.
 const Path = "/internal/cluster/rebalance"
 
+// maxListedQueues keeps a response below the 1 MiB that a node reads of it.
+const maxListedQueues = 16_384
+
 // question is the JSON body of a POST to Path.
 type question struct {
 	Target string `json:"target"`
@@ -26,6 +29,8 @@ type terms struct {
 	Takes bool `json:"takes"`
 	// Room is how many more jobs the target's backlog may have.
 	Room int `json:"room"`
+	// Queues is the result of queueLengths at the owner. v0.10.0 sends none.
+	Queues map[uint64]int `json:"queues,omitempty"`
 }
 
 // ServeHTTP serves Path.
@@ -38,7 +43,17 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	stable := s.members.unchangedFor(stableFor / 2) // two nodes do not notice a change at the same moment
 	alike := q.Guards == s.Guards && q.Override == s.overrideOf(q.Target) && (q.Route == "" || s.HasRoute(q.Route))
 	takes := stable && alike && s.Enabled() && s.Mover.Monitor.Connects(r.Context(), q.Target)
-	httpjson.Write(w, http.StatusOK, terms{Takes: takes, Room: s.Room(q.Target)})
+	httpjson.Write(w, http.StatusOK, terms{Takes: takes, Room: s.Room(q.Target), Queues: s.queueLengths(q.Target, maxListedQueues)})
+}
+
+// queueLengths returns the unfinished jobs in the longest tenant queues of a target, by job.QueueName.Owner.
+func (s *Service) queueLengths(target string, most int) map[uint64]int {
+	_, queues, _ := s.Jobs.View(target, most)
+	lengths := make(map[uint64]int, len(queues))
+	for _, q := range queues {
+		lengths[q.Tenant.Name().Owner] += q.Backlog
+	}
+	return lengths
 }
 
 // overrideOf leaves out the times, which differ between nodes.

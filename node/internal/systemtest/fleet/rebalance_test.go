@@ -77,6 +77,23 @@ func TestBacklogReturnsToItsOwnerInOrder(t *testing.T) {
 	})
 }
 
+func TestBacklogDoesNotReturnBehindALongerQueue(t *testing.T) {
+	for newer, returns := range map[int]bool{60: true, 300: false} {
+		runDisplaced(t, func(t *testing.T, d displaced) {
+			d.submit(150)
+			d.restartOwner()
+			time.Sleep(5 * time.Second)
+			for i := range newer {
+				d.Submit(fixture.Labelled(d.user, 1000+i), fixture.NoWebhook)
+			}
+			time.Sleep(time.Minute)
+			if left := workAt(d.holder); (left == 0) != returns {
+				t.Errorf("with %d newer jobs at the owner, %v older ones have stayed", newer, left)
+			}
+		})
+	}
+}
+
 func TestWhichWorkReturnsToItsOwner(t *testing.T) {
 	tomorrow, loopback := fixture.DelayedBy(24*time.Hour), fixture.To("http://localhost:9000/")
 	for name, tt := range map[string]struct {
