@@ -104,10 +104,10 @@ func (w *modelWiring) addOwnerSharing() {
 	var routes []mux.Route
 	switch {
 	case w.peers.cluster != nil:
-		syncer = owners.NewSyncer(w.isolation.Owners, w.peers.cluster, copies, w.isolatesUsers)
+		syncer = owners.NewSyncer(w.isolation.Owners, w.cfg.memberID(), w.peers.cluster, copies, w.isolatesUsers)
 		routes = peerRoute(owners.PeerPath, syncer)
 	case copies != nil:
-		syncer = owners.NewSyncer(w.isolation.Owners, nil, copies, w.isolatesUsers)
+		syncer = owners.NewSyncer(w.isolation.Owners, w.cfg.memberID(), nil, copies, w.isolatesUsers)
 	default:
 		return
 	}

@@ -23,13 +23,13 @@ func TestOwnersOfObjectsOutlastADiskOrValkeysData(t *testing.T) {
 	table := owners.NewTable(nil)
 	table.Set(job.ID{}, file, want[file])
 	table.Set(job.ID{}, expired, owners.Record{At: 2, Expires: 1})
-	first := owners.NewSyncer(table, nil, r, func() bool { return true })
+	first := owners.NewSyncer(table, "a", nil, r, func() bool { return true })
 	for range 2 {
 		first.Flush(t.Context())
 		if _, _, err := r.ExchangeOwners(t.Context(), owners.Records{file: {User: owners.KeyOf("earlier"), At: 1}}, nil); err != nil {
 			t.Fatal(err)
 		}
-		onEmptyDisk := owners.NewSyncer(owners.NewTable(nil), nil, r, nil)
+		onEmptyDisk := owners.NewSyncer(owners.NewTable(nil), "b", nil, r, nil)
 		if got := onEmptyDisk.Ask(t.Context(), []owners.Key{expired, file}); !maps.Equal(got, want) {
 			t.Errorf("got the records %v, want %v", got, want)
 		}

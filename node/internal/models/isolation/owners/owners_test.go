@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -70,11 +71,25 @@ func TestRecordIsWrittenOnceAlsoAfterAFullDisk(t *testing.T) {
 	}
 }
 
-type onePeer struct{ *Syncer }
+// objects counts the records other than checkpoints.
+func (d *disk) objects() (n int) {
+	for _, value := range d.values {
+		if !bytes.HasPrefix(value, checkpointUser[:]) {
+			n++
+		}
+	}
+	return n
+}
+
+type onePeer struct {
+	*Syncer
+	received int // bytes
+}
 
 func (*onePeer) PeerIDs() []string { return []string{"peer"} }
 
 func (p *onePeer) Post(_ context.Context, _, path string, body []byte) ([]byte, error) {
+	p.received += len(body)
 	w := httptest.NewRecorder()
 	p.ServeHTTP(w, httptest.NewRequest("POST", path, bytes.NewReader(body)))
 	return w.Body.Bytes(), nil
@@ -82,16 +97,61 @@ func (p *onePeer) Post(_ context.Context, _, path string, body []byte) ([]byte, 
 
 func TestEachNewProcessGetsAllRecords(t *testing.T) {
 	table, other := NewTable(newDisk()), new(onePeer)
-	s := NewSyncer(table, other, nil, func() bool { return true })
+	s := NewSyncer(table, "self", other, nil, func() bool { return true })
 	for i := range pageSize + 1 {
 		table.Set(job.ID{}, KeyOf(strconv.Itoa(i)), Record{At: 1})
 	}
 	for range 2 { // first from memory, and then from the store
 		d := newDisk()
-		other.Syncer = NewSyncer(NewTable(d), nil, nil, nil)
-		if s.Flush(t.Context()); len(d.keys) != pageSize+1 {
-			t.Errorf("the peer has %d records, want %d", len(d.keys), pageSize+1)
+		other.Syncer = NewSyncer(NewTable(d), "peer", nil, nil, nil)
+		if s.Flush(t.Context()); d.objects() != pageSize+1 {
+			t.Errorf("the peer has %d records, want %d", d.objects(), pageSize+1)
 		}
 		table.Save(t.Context())
 	}
+}
+
+func TestRestartSendsOnlyWhatThePeerLacks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const each = 3000
+		mine, theirs, other, made := newDisk(), newDisk(), new(onePeer), 0
+		create := func() {
+			table := NewTable(mine)
+			for range each {
+				made++
+				table.Set(job.ID{}, KeyOf(strconv.Itoa(made)), Record{At: time.Now().UnixNano()})
+			}
+			table.Save(t.Context())
+			time.Sleep(time.Hour)
+		}
+		restartBoth := func(peerDisk *disk) (received int) {
+			t.Helper()
+			*other = onePeer{Syncer: NewSyncer(NewTable(peerDisk), "peer", nil, nil, nil)}
+			NewSyncer(NewTable(mine), "self", other, nil, func() bool { return true }).Flush(t.Context())
+			if peerDisk.objects() != made {
+				t.Fatalf("the peer has %d records, want %d", peerDisk.objects(), made)
+			}
+			return other.received
+		}
+		create()
+		all := restartBoth(theirs)
+		backup := &disk{values: maps.Clone(theirs.values), keys: theirs.keys}
+		if got := restartBoth(theirs); got > all/100 {
+			t.Errorf("a restart has sent %d bytes, and the first start %d", got, all)
+		}
+		create()
+		for _, d := range []*disk{theirs, backup} {
+			if got := restartBoth(d); got > all*11/10 {
+				t.Errorf("%d missed records took %d bytes, and as many took %d before", each, got, all)
+			}
+		}
+		restartBoth(newDisk())
+
+		third := newDisk() // an empty disk must not get another disk's checkpoint from a third node
+		other.Syncer = NewSyncer(NewTable(third), "peer", nil, nil, nil)
+		NewSyncer(NewTable(theirs), "third", other, nil, func() bool { return true }).Flush(t.Context())
+		if found, _ := NewTable(third).Get(t.Context(), KeyOf("checkpoint", "self", "peer")); len(found) > 0 {
+			t.Error("a checkpoint was passed on")
+		}
+	})
 }
