@@ -26,8 +26,9 @@ func (w *poolWiring) build(context.Context) error {
 	w.registry = pool.NewRegistry(pool.Config{
 		CheckHost: w.transport.egress.CheckHost, Share: w.limits.policy.PoolShare, HintTTL: w.cfg.Pacing.HintTTL(),
 		Changed: func(target string) { w.jobs.queue.Refresh(target) }, Queues: func() []queue.View { return w.jobs.queue.Views() },
-		Send:     dispatch.New(dispatch.Config{Client: w.transport.egress.WithoutRedirects(), MaxResponseBytes: pool.MaxCheckBytes}).Do,
-		LookupIP: w.deps.LookupIP, Logger: w.deps.Logger, Registerer: w.deps.Registry,
+		PoolQueues: func() []queue.View { return w.jobs.queue.PoolViews() },
+		Send:       dispatch.New(dispatch.Config{Client: w.transport.egress.WithoutRedirects(), MaxResponseBytes: pool.MaxCheckBytes}).Do,
+		LookupIP:   w.deps.LookupIP, Logger: w.deps.Logger, Registerer: w.deps.Registry,
 	})
 	w.limits.policy.SetPools(w.registry)
 	w.register(feature{

@@ -162,11 +162,11 @@ func (r *fixture) empty(t testing.TB) {
 	if n := r.counts.active.Load(); n != 0 {
 		t.Errorf("%d are still active", n)
 	}
-	for _, target := range r.targets {
+	r.each(func(target *target) {
 		if !target.isIdle() || len(target.tenantQueues) != 0 || target.pace.Len() != 0 || target.pace.Budget().InFlight() != 0 {
 			t.Errorf("target %s is not idle: %d tenant queues, %d in flight", target.name, len(target.tenantQueues), target.pace.Budget().InFlight())
 		}
-	}
+	})
 }
 
 // idle waits until there is nothing to do.

@@ -5,12 +5,15 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/knownhosts"
@@ -94,9 +97,10 @@ type Queue struct {
 	started chan struct{} // closed by the first Run
 	once    sync.Once
 
-	mu      sync.RWMutex // guards targets, so a name has one target; lock it before a target's mu, never after
-	targets map[string]*target
-	pruneAt int // number of targets at which idle ones are next pruned
+	mu          sync.RWMutex // guards the fields below, so a name has one target; lock it before a target's mu, never after
+	targets     map[string]*target
+	idleTargets map[string]idleTarget // kept apart, so that a health check need not visit them
+	pruneAt     int                   // number of all targets at which idle ones are pruned early
 }
 
 // run holds the contexts of one call to Run.
@@ -114,7 +118,10 @@ func New(cfg Config) *Queue {
 		cfg.HeldBytes = 16 << 20
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	q := &Queue{cfg: cfg, epoch: time.Now(), targets: map[string]*target{}, pruneAt: maxIdleTargets, started: make(chan struct{})}
+	q := &Queue{
+		cfg: cfg, epoch: time.Now(), started: make(chan struct{}),
+		targets: map[string]*target{}, idleTargets: map[string]idleTarget{}, pruneAt: maxIdleTargets,
+	}
 	q.counts.metrics = newMetrics(q)
 	if cfg.CountTenants {
 		q.tenants = newTenants()
@@ -139,7 +146,11 @@ func (q *Queue) Run(ctx context.Context) error {
 	q.run.Store(&run{reads: ctx, runners: context.WithoutCancel(ctx)})
 	q.each((*target).start)
 	q.once.Do(func() { close(q.started) })
-	<-ctx.Done()
+	for ctxtime.Sleep(ctx, pruneInterval) {
+		q.mu.Lock()
+		q.pruneTargets(maxIdleTargets)
+		q.mu.Unlock()
+	}
 	q.run.Store(nil)
 	q.each((*target).stop)
 	q.workers.close()
@@ -168,9 +179,9 @@ func (q *Queue) defaultHold(host string) hold.Default {
 // each calls do for every target in sequence.
 func (q *Queue) each(do func(*target)) {
 	q.mu.RLock()
-	all := make([]*target, 0, len(q.targets))
-	for _, t := range q.targets {
-		all = append(all, t)
+	all := slices.Collect(maps.Values(q.targets))
+	for _, t := range q.idleTargets {
+		all = append(all, t.target)
 	}
 	q.mu.RUnlock()
 	for _, t := range all {
@@ -204,14 +215,14 @@ func (q *Queue) Load(l job.Lane) Load {
 	return Load{Total: q.counts.backlog.Load(), Waiting: q.counts.waiting.Load(), Rate: q.cfg.Settings(l.Host()).Own().RPS}
 }
 
-// Loads calls see with the load of each target. LaneBacklog is always zero.
+// Loads calls see with the load of each target, except some idle ones. LaneBacklog is always zero.
 func (q *Queue) Loads(see func(Load)) {
-	q.each(func(t *target) {
+	for _, t := range q.recentTargets() {
 		t.mu.Lock()
 		l := t.load(nil)
 		t.mu.Unlock()
 		see(l)
-	})
+	}
 }
 
 // Stats holds the totals of a queue.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/knownhosts"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
@@ -20,13 +21,13 @@ func TestIdleTargetsAreBounded(t *testing.T) {
 		defer stop()
 		q.add(laneOf("old", 1), 1)
 		time.Sleep(2 * time.Hour)
-		for i := range maxIdleTargets - 2 {
+		for i := range maxIdleTargets - 1 {
 			q.add(laneOf(fmt.Sprint("api", i), 1), 1)
 		}
 		q.idle(t)
 		q.add(laneOf("busy", 1), 100)
 		q.add(laneOf("one more", 1), 1)
-		switch n := len(q.targets); {
+		switch n := len(q.Views()); {
 		case n > maxIdleTargets/2+3:
 			t.Errorf("%d targets are remembered", n)
 		case q.find("http://old") != nil:
@@ -113,5 +114,50 @@ func TestStartAndStopUnderLoad(t *testing.T) {
 	q.empty(t)
 	if want := int64(producers * (jobs - (jobs+6)/7)); sent.Load() != want {
 		t.Errorf("%d dispatches, want %d", sent.Load(), want)
+	}
+}
+
+func TestWhichIdleTargetsAreForgotten(t *testing.T) {
+	ok := pace.Signal{Status: 200}
+	for name, tt := range map[string]struct {
+		settings       pace.Settings
+		signal         pace.Signal
+		setFull, stays bool
+	}{
+		"has responded":    {signal: ok},
+		"has failed":       {signal: pace.Signal{Status: 500, Failed: true}},
+		"slow start":       {signal: ok, settings: pace.Settings{SlowStart: true}},
+		"known only here":  {signal: ok, setFull: true, stays: true},
+		"adaptive":         {signal: ok, settings: pace.Settings{Adaptive: true}, stays: true},
+		"site":             {signal: ok, settings: pace.Settings{AwaitRestart: true}, stays: true},
+		"asked for a rate": {signal: pace.Signal{Status: 200, RPS: pace.Hint[float64]{Value: 1, Header: "X-Aqueduct-Rps"}}, stays: true},
+	} {
+		bubble(t, func(t *testing.T) {
+			known := new(knownhosts.Set)
+			for i := 0; tt.setFull && i < maxIdleTargets; i++ {
+				known.Add(fmt.Sprint(i))
+			}
+			tt.settings.RPS, tt.settings.MaxConcurrent = 10, 4
+			q := newFixture(Config{Settings: func(string) pace.Settings { return tt.settings }, KnownHosts: known, Runner: runner(func(turn *Turn) Verdict {
+				turn.Release(tt.signal)
+				return Ended
+			})})
+			defer q.start(t)()
+			visited := func() (n int) {
+				q.Loads(func(Load) { n++ })
+				return n
+			}
+			for range 2 { // the second job finds the target among the idle ones
+				if q.add(laneOf("api", 1), 1); visited() != 1 {
+					t.Errorf("%s: Loads misses a target with work", name)
+				}
+				if time.Sleep(50 * time.Minute); visited() != 0 || len(q.Views()) != 1 {
+					t.Errorf("%s: Loads visits %d of %d idle targets, want 0 of 1", name, visited(), len(q.Views()))
+				}
+			}
+			if time.Sleep(time.Hour); (len(q.Views()) == 1) != tt.stays {
+				t.Errorf("%s: %d targets are left", name, len(q.Views()))
+			}
+		})
 	}
 }

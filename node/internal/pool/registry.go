@@ -46,8 +46,8 @@ type Config struct {
 	HintTTL time.Duration
 	// Changed is called with a pool's target name after the result of Capacity has changed.
 	Changed func(target string)
-	// Queues returns the targets of the job queue.
-	Queues func() []queue.View
+	// Queues returns the targets of the job queue, and PoolQueues at least the pools among them that have jobs.
+	Queues, PoolQueues func() []queue.View
 	// Send sends the node's own requests to static members, through the egress guard. It must follow no redirect.
 	Send func(context.Context, dispatch.Call) (dispatch.Outcome, pace.Signal)
 	// LookupIP finds out whether a backend has a private address.

@@ -15,7 +15,8 @@ import (
 func newTestRegistry() *Registry {
 	return NewRegistry(Config{
 		CheckHost: func(string) error { return nil }, Changed: func(string) {}, Queues: func() []queue.View { return nil },
-		Share: func(string) targets.PoolShare { return shareOf(1) }, Logger: slog.New(slog.DiscardHandler),
+		PoolQueues: func() []queue.View { return nil },
+		Share:      func(string) targets.PoolShare { return shareOf(1) }, Logger: slog.New(slog.DiscardHandler),
 	})
 }
 

@@ -46,7 +46,7 @@ func (r *Registry) views(limit int) api.PoolsByID {
 		views[id] = r.view(id, limit)
 		limit -= len(views[id].Members)
 	}
-	for _, q := range r.cfg.Queues() {
+	for _, q := range r.cfg.PoolQueues() {
 		id, ok := job.PoolOfTarget(q.Target)
 		if !ok || q.Backlog == 0 {
 			continue

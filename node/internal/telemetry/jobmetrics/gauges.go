@@ -10,9 +10,8 @@ import (
 
 // gauges computes the per-target gauges at scrape time.
 type gauges struct {
-	targets *labelCache[Target]
-	views   func() []queue.View
-	jobs    prometheus.Collector
+	*Recorder
+	views func() []queue.View
 
 	queues, backlog, rate, fairness *prometheus.Desc
 }
@@ -21,13 +20,13 @@ type gauges struct {
 // returns the targets of the job queue.
 //
 // It also collects aquifer_jobs_total, so that the first scrape with a target's backlog has those series at 0. An alert on their
-// increase would otherwise miss the first jobs.
+// increase would otherwise miss the first jobs. Each scrape deletes the series of idle targets.
 func (r *Recorder) Gauges(views func() []queue.View) prometheus.Collector {
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, []string{"target"}, nil)
 	}
 	return &gauges{
-		targets: r.targets, views: views, jobs: r.jobs,
+		Recorder: r, views: views,
 		queues:   desc("aquifer_active_queues", "Tenant queues of a target that have unfinished jobs."),
 		backlog:  desc("aquifer_backlog_jobs", "Unfinished jobs of a target, excluding delayed jobs."),
 		rate:     desc("aquifer_flow_rate_rps", "Current rate limit of a target's jobs, per second. 0 for a paused target and for a pool without an available member."),
@@ -49,8 +48,9 @@ func (g *gauges) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, label)
 	}
 	type load struct{ queues, backlog, rate float64 }
-	loads := make(map[string]load)
+	loads, inQueue := make(map[string]load), make(map[string]bool)
 	for _, v := range g.views() {
+		inQueue[v.Target] = true
 		label := g.targets.get(v.Target).label
 		l := loads[label]
 		l.queues += float64(v.Lanes)
@@ -60,6 +60,7 @@ func (g *gauges) Collect(out chan<- prometheus.Metric) {
 		}
 		loads[label] = l
 	}
+	g.deleteIdle(inQueue)
 	g.jobs.Collect(out) // the loop above has created the series
 	for label, l := range loads {
 		gauge(g.queues, l.queues, label)

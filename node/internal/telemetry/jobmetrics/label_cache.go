@@ -16,7 +16,7 @@ const (
 )
 
 // labelCache maps the first maxLabelValues names to series of their own, and every later name to the series of overflowLabel.
-// A name keeps its series for good, so counters never move between label values. Reads take no lock.
+// A name keeps its series until deleteFunc frees them for another name. Reads take no lock.
 type labelCache[T any] struct {
 	create   func(label string) *T
 	overflow func() *T
@@ -45,6 +45,15 @@ func (c *labelCache[T]) get(name string) *T {
 	next[name] = series
 	c.byName.Store(&next)
 	return series
+}
+
+// deleteFunc removes the names for which del returns true.
+func (c *labelCache[T]) deleteFunc(del func(name string, series *T) bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next := maps.Clone(*c.byName.Load())
+	maps.DeleteFunc(next, del)
+	c.byName.Store(&next)
 }
 
 // labelValue replaces control characters and invalid UTF-8 with U+FFFD. The text format escapes only the line feed.

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -16,10 +17,12 @@ import (
 
 // Recorder holds the metrics of a node's jobs. It is safe for concurrent use. A nil Recorder records nothing.
 type Recorder struct {
-	totals  totals
-	jobs    *prometheus.CounterVec // collected by Gauges
-	targets *labelCache[Target]
-	tenants *labelCache[tenant] // nil without tenant labels
+	totals    totals
+	jobs      *prometheus.CounterVec // collected by Gauges
+	attempts  *prometheus.CounterVec
+	durations *prometheus.HistogramVec
+	targets   *labelCache[Target]
+	tenants   *labelCache[tenant] // nil without tenant labels
 }
 
 // Target holds the series of one value of the target label. A nil Target records nothing.
@@ -30,6 +33,7 @@ type Target struct {
 	// durations are created on first use, because a histogram has many series and most targets never see an expiry.
 	durations [len(outcomes)]func() prometheus.Observer
 	fairness  fairness
+	usedAt    atomic.Int64        // when the series were created or a job last ended, in Unix ms
 	tenants   *labelCache[tenant] // the Recorder's
 	totals    *totals             // likewise
 }
@@ -83,7 +87,7 @@ func New(r prometheus.Registerer, tenantLabels bool) *Recorder {
 	if tenantLabels {
 		m.tenants = newTenants(auto)
 	}
-	attempts := auto.NewCounterVec(prometheus.CounterOpts{
+	m.attempts = auto.NewCounterVec(prometheus.CounterOpts{
 		Name: "aquifer_dispatch_attempts_total",
 		Help: "Attempts at a target, by status class: 2xx, 3xx, 4xx, 429, 5xx, error if there was no response, or abandoned if a route's client left.",
 	}, []string{"target", "status_class"})
@@ -91,22 +95,41 @@ func New(r prometheus.Registerer, tenantLabels bool) *Recorder {
 		Name: "aquifer_jobs_total",
 		Help: "Finished jobs of a target, by outcome: completed, failed, expired, or abandoned if a route's client left. Any other cancelled job counts as failed.",
 	}, []string{"target", "outcome"})
-	durations := auto.NewHistogramVec(prometheus.HistogramOpts{
+	m.durations = auto.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "aquifer_job_duration_seconds", Buckets: durationBuckets,
 		Help: "Time from a job's acceptance to its end, including any delay, the wait in the queue and retries.",
 	}, []string{"target", "outcome"})
 	m.targets = newLabelCache(func(label string) *Target {
 		t := &Target{label: label, tenants: m.tenants, totals: &m.totals}
+		t.usedAt.Store(time.Now().UnixMilli())
 		for i, class := range statusClasses {
-			t.attempts[i] = attempts.WithLabelValues(label, class)
+			t.attempts[i] = m.attempts.WithLabelValues(label, class)
 		}
 		for i, outcome := range outcomes {
 			t.jobs[i] = m.jobs.WithLabelValues(label, outcome)
-			t.durations[i] = sync.OnceValue(func() prometheus.Observer { return durations.WithLabelValues(label, outcome) })
+			t.durations[i] = sync.OnceValue(func() prometheus.Observer { return m.durations.WithLabelValues(label, outcome) })
 		}
 		return t
 	})
 	return m
+}
+
+// deleteIdle deletes the series of the targets that the queue has forgotten. It spares those of a job that has ended without a queue,
+// as a cancelled delayed job does.
+func (r *Recorder) deleteIdle(inQueue map[string]bool) {
+	r.targets.deleteFunc(func(name string, t *Target) bool {
+		if inQueue[name] || time.Since(time.UnixMilli(t.usedAt.Load())) < time.Hour {
+			return false
+		}
+		for _, class := range statusClasses {
+			r.attempts.DeleteLabelValues(t.label, class)
+		}
+		for _, outcome := range outcomes {
+			r.jobs.DeleteLabelValues(t.label, outcome)
+			r.durations.DeleteLabelValues(t.label, outcome)
+		}
+		return true
+	})
 }
 
 func newTenants(auto promauto.Factory) *labelCache[tenant] {
@@ -188,6 +211,7 @@ func (t *Target) Finished(j *job.Job, end *job.End) {
 		t.totals.failed.Add(1)
 	}
 	seconds := float64(max(end.At-j.CreatedAt, 0)) / 1000 // the job may come from a node whose clock is ahead
+	t.usedAt.Store(end.At)
 	t.jobs[outcome].Inc()
 	t.durations[outcome]().Observe(seconds)
 	if t.tenants != nil {

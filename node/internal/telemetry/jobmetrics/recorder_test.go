@@ -5,6 +5,8 @@ import (
 	"math"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -139,4 +141,33 @@ func TestFirstScrapeOfABacklogHasItsOutcomesAtZero(t *testing.T) {
 			t.Fatalf("%d series are 0, want %d: %v", zeros, len(outcomes), err)
 		}
 	}
+}
+
+func TestIdleTargetsFreeTheirLabels(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		registry := prometheus.NewRegistry()
+		r := New(registry, false)
+		registry.MustRegister(r.Gauges(func() []queue.View { return []queue.View{{Target: "http://api-0"}} }))
+		finish := func(target string) {
+			r.Target(target).Finished(jobOf("ada"), &job.End{Status: job.Completed, At: time.Now().UnixMilli()})
+		}
+		for i := range maxLabelValues {
+			finish(fmt.Sprint("http://api-", i))
+		}
+		time.Sleep(time.Hour)
+		finish("http://api-1") // without a queue
+		metrictest.Value(t, registry, "aquifer_backlog_jobs", "http://api-0")
+		finish("http://new")
+		for target, want := range map[string]float64{"http://api-0": 1, "http://api-1": 2, "http://new": 1} {
+			if got := metrictest.Value(t, registry, "aquifer_jobs_total", "completed", target); got != want {
+				t.Errorf("%s has %v jobs, want %v", target, got, want)
+			}
+		}
+		families, _ := registry.Gather()
+		for _, f := range families {
+			if len(f.GetMetric()) > 3*len(statusClasses) {
+				t.Errorf("%s has %d series", f.GetName(), len(f.GetMetric()))
+			}
+		}
+	})
 }
