@@ -87,6 +87,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not copy its jobs to Valkey."
           description: A lost disk would lose these jobs. The replication state in /health names the cause.
+      - alert: AquiferValkeyNearlyFull
+        expr: max by (job) (aquifer_replication_valkey_memory_ratio) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Valkey uses {{ $value | humanizePercentage }} of its memory."
+          description: Once it is full, new jobs get no copy. Give it more memory, or shorten the retention of finished jobs.
       - alert: AquiferUnreadableCopies
         expr: aquifer_replication_unreadable_copies > 0
         for: 2m
@@ -188,8 +195,11 @@ groups:
           summary: "Jobs for {{ $labels.target }} reach their deadline in the queue."
           description: The wait for the target is longer than the jobs' deadlines allow. Raise its limits or set later deadlines.
       - alert: AquiferWebhooksFailing
-        expr: sum by (job) (increase(aquifer_webhooks_total{outcome="failed"}[15m])) > 0
+        expr: >-
+          sum by (job) (rate(aquifer_webhooks_total{outcome="failed"}[15m]))
+          / sum by (job) (rate(aquifer_webhooks_total[15m])) > 0.05
+        for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Webhook deliveries have failed for good.
+          summary: "{{ $value | humanizePercentage }} of the webhook deliveries fail for good."
           description: A receiver rejected a delivery, or the delivery used up its retries. Fix the receiver and redrive the deliveries.

@@ -120,6 +120,15 @@ func (r *Replicator) registerMetrics() {
 	with.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "aquifer_replication_unreadable_copies", Help: "Copies that the node cannot adopt, because it cannot decrypt or decode them.",
 	}, func() float64 { return float64(r.unreadableCopies()) })
+	with.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "aquifer_replication_valkey_memory_ratio",
+		Help: "Memory that Valkey uses, as a fraction of its maxmemory, or else of its machine's memory. 0 if Valkey does not show them.",
+	}, func() float64 {
+		if used, limit := r.Memory(); limit > 0 {
+			return float64(used) / float64(limit)
+		}
+		return 0
+	})
 	with.NewCounterFunc(prometheus.CounterOpts{
 		Name: "aquifer_replication_adopted_total", Help: "Unfinished jobs and pending webhooks that the node has restored from their copies.",
 	}, func() float64 { return float64(r.adopted.Load()) })
