@@ -215,9 +215,9 @@ func (q *Queue) Load(l job.Lane) Load {
 	return Load{Total: q.counts.backlog.Load(), Waiting: q.counts.waiting.Load(), Rate: q.cfg.Settings(l.Host()).Own().RPS}
 }
 
-// Loads calls see with the load of each target, except some idle ones. LaneBacklog is always zero.
+// Loads calls see with the load of each target that is not idle. LaneBacklog is always zero.
 func (q *Queue) Loads(see func(Load)) {
-	for _, t := range q.recentTargets() {
+	for _, t := range q.busyTargets() {
 		t.mu.Lock()
 		l := t.load(nil)
 		t.mu.Unlock()

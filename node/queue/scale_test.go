@@ -139,6 +139,7 @@ func TestWhichIdleTargetsAreForgotten(t *testing.T) {
 			}
 			tt.settings.RPS, tt.settings.MaxConcurrent = 10, 4
 			q := newFixture(Config{Settings: func(string) pace.Settings { return tt.settings }, KnownHosts: known, Runner: runner(func(turn *Turn) Verdict {
+				time.Sleep(time.Second)
 				turn.Release(tt.signal)
 				return Ended
 			})})

@@ -81,15 +81,19 @@ func (q *Queue) addTarget(name string) *target {
 	return t
 }
 
-// pruneTargets moves the idle targets to q.idleTargets. It forgets those that have expired, and then the longest idle, until at most
-// keep remain. The caller holds q.mu.
-func (q *Queue) pruneTargets(keep int) {
+// setIdleAside moves the idle targets to q.idleTargets. The caller holds q.mu.
+func (q *Queue) setIdleAside() {
 	for name, t := range q.targets {
 		if since, ok := t.drop(); ok {
 			q.idleTargets[name] = idleTarget{t, since}
 			delete(q.targets, name)
 		}
 	}
+}
+
+// pruneTargets forgets the idle targets that have expired, and then the longest idle, until at most keep remain. The caller holds q.mu.
+func (q *Queue) pruneTargets(keep int) {
+	q.setIdleAside()
 	now := time.Now()
 	maps.DeleteFunc(q.idleTargets, func(_ string, t idleTarget) bool { return now.Sub(t.since) >= minIdle && t.forgettable(now) })
 	if excess := len(q.idleTargets) - keep; excess > 0 {
@@ -128,9 +132,9 @@ func (t *target) forgettable(now time.Time) bool {
 	return !hinted && wait == 0 && breaker == pace.BreakerClosed && !knownOnlyHere
 }
 
-// PoolViews returns the targets that are pools, except some idle ones. Unlike Views, it takes no longer with more idle targets.
+// PoolViews returns the targets that are pools and not idle. Unlike Views, it takes no longer with more idle targets.
 func (q *Queue) PoolViews() (views []View) {
-	for _, t := range q.recentTargets() {
+	for _, t := range q.busyTargets() {
 		if _, isPool := job.PoolOfTarget(t.name); isPool {
 			views = append(views, t.view(time.Now()))
 		}
@@ -138,9 +142,10 @@ func (q *Queue) PoolViews() (views []View) {
 	return views
 }
 
-// recentTargets returns the targets that have work, or have had some since the last pruning.
-func (q *Queue) recentTargets() []*target {
-	q.mu.RLock()
-	defer q.mu.RUnlock()
+// busyTargets returns the targets that are not idle. Its time is proportional to those used since the last call.
+func (q *Queue) busyTargets() []*target {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.setIdleAside()
 	return slices.Collect(maps.Values(q.targets))
 }
