@@ -12,6 +12,7 @@ import (
 
 // hasSeries reports whether any of the node's metrics names a server.
 func hasSeries(s *fixture.Stage, server *nodetest.Server) bool {
+	s.Ask(http.MethodGet, "/metrics", "") // the scrape that deletes a series may still show it
 	_, metrics := s.Ask(http.MethodGet, "/metrics", "")
 	return strings.Contains(metrics, server.Machine.Name())
 }
