@@ -21,7 +21,7 @@ func TestDocumentedDeployCommandsGiveAValidConfiguration(t *testing.T) {
 		manual.WriteString(readFile(t, page))
 	}
 	// The lines of a block before its command create the files that it names.
-	commands := regexp.MustCompile("(?m)^```sh\n([^`]*?)^deploy/(fly|aws)/deploy.sh (.*)").FindAllStringSubmatch(manual.String(), -1)
+	commands := regexp.MustCompile("```sh\n((?:[^`]*?\n)?)deploy/(fly|aws)/deploy.sh (.*)").FindAllStringSubmatch(manual.String(), -1)
 	if all := regexp.MustCompile(`(?m)^\S*deploy.sh `).FindAllString(manual.String(), -1); len(commands) != len(all) || len(all) < 4 {
 		t.Fatalf("found the blocks of %d of %d commands", len(commands), len(all))
 	}
