@@ -60,6 +60,9 @@ func (f *Flow[T]) OwnRate() float64 { return f.throttle.rate() }
 // none.
 func (f *Flow[T]) CoolsUntil() time.Time { return f.throttle.until }
 
+// Refund lets the flow's next dispatch start as if its latest had not been made.
+func (f *Flow[T]) Refund() { f.throttle.undo() }
+
 // flowThrottle slows down one flow after its own failures, without affecting other flows.
 type flowThrottle struct {
 	rps     float64         // 0 if the flow is not throttled

@@ -14,20 +14,26 @@ const heldBacklogAge = time.Second
 // heldBacklog is the work that waits for targets that are down.
 type heldBacklog struct {
 	at       time.Time
-	byTenant map[job.Tenant]int
+	byTenant map[job.Tenant]heldWork
 	bytes    int64
 }
 
+type heldWork struct {
+	backlog int
+	bytes   int64
+}
+
 // Held returns how much of a tenant's backlog waits for targets that are down, and an estimate of the bytes that all such work takes
-// in the store.
+// in the store. For a tenant that holds less than the average, it is what they would take if all held as little.
 func (q *Queue) Held(tenant job.Tenant) (backlog int, bytes int64) {
 	h, now := q.held.Load(), time.Now()
 	if h == nil || now.Sub(h.at) >= heldBacklogAge {
-		h = &heldBacklog{at: now, byTenant: make(map[job.Tenant]int)}
+		h = &heldBacklog{at: now, byTenant: make(map[job.Tenant]heldWork)}
 		q.each(h.add)
 		q.held.Store(h)
 	}
-	return h.byTenant[tenant], h.bytes
+	own := h.byTenant[tenant]
+	return own.backlog, min(h.bytes, own.bytes*int64(len(h.byTenant)))
 }
 
 func (h *heldBacklog) add(t *target) {
@@ -42,8 +48,10 @@ func (h *heldBacklog) add(t *target) {
 		if whole {
 			n = l.flowBacklog()
 		}
-		h.byTenant[l.countedAs()] += n
-		h.bytes += int64(n) * t.outage.workBytes
+		if own, bytes := h.byTenant[l.countedAs()], int64(n)*t.outage.MeanBytes(); n > 0 {
+			h.byTenant[l.countedAs()] = heldWork{own.backlog + n, own.bytes + bytes}
+			h.bytes += bytes
+		}
 	}
 }
 
@@ -56,14 +64,6 @@ func (q *Queue) IsDown(url string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.outage.IsDown(pathHash(url), time.Now())
-}
-
-// storedSize is size with the part of a response that is stored apart.
-func storedSize(s *job.Snapshot) int64 {
-	if r := s.State.Result; r != nil {
-		return size(s) + r.Length
-	}
-	return size(s)
 }
 
 // HoldOf returns the outage for which a job waits, or zero.

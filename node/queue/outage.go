@@ -34,7 +34,6 @@ type outage struct {
 	dueAt, checkedAt time.Time   // the next and the last call of Next
 	addAgainAt       time.Time   // spaces the calls of knownhosts.Set.Add
 	silentSince      time.Time   // the start of the first failure or pause since the last response
-	workBytes        int64       // the average size of the work that has failed
 }
 
 // MayAttempt reports whether a job or a webhook may be sent now. If not, its target is down, and the Runner must return Unsent. The
@@ -83,7 +82,10 @@ func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorCl
 	if v.ChargeFirst && s.State.Uncharged > 0 {
 		s.State.Uncharged--
 	}
-	o.workBytes += (storedSize(s) - o.workBytes) / int64(o.Len()+1)
+	if w.Tried && !v.Held.Since.IsZero() && attempt.Failure != hold.Rejected {
+		t.place.tenantQueue.flow().Refund() // the hold paces its trials, which must not delay the tenant's other jobs
+	}
+	t.expectedFailure = v.Expected
 	target.outageChanged(now)
 	return v.Held.Since, v.Free
 }
@@ -173,10 +175,11 @@ func (l *tenantQueue) heldAhead(order job.Order) (n int) {
 	return n
 }
 
-// checkOutage returns the held jobs that are due to their windows. A node that stops sends no trials.
+// checkOutage returns the held jobs that are due to their windows. A node that stops sends no trials in a lasting outage.
 func (t *target) checkOutage(now time.Time) {
 	o := &t.outage
-	if o.Len() > 0 && (t.q.cfg.Draining == nil || !t.q.cfg.Draining()) {
+	_, lasting := o.age(now)
+	if stops := t.q.cfg.Draining != nil && t.q.cfg.Draining(); o.Len() > 0 && !(stops && lasting) {
 		spaced := o.checkedAt.Add(time.Duration(o.Len()) * trialChoiceCost)
 		if !now.Before(o.dueAt) && !now.Before(spaced) {
 			ready, again := o.Next(now)
@@ -195,6 +198,13 @@ func (t *target) checkOutage(now time.Time) {
 	}
 	t.logOutage(period, now)
 	o.active.Store(o.Len() > 0 || !period.Since.IsZero())
+}
+
+// age reports whether an outage may still be a brief restart of the target, or has lasted longer. Without an outage, both are false.
+func (o *outage) age(now time.Time) (brief, lasting bool) {
+	since := o.Period(now).Since
+	lasting = !since.IsZero() && now.Sub(since) >= hold.Lasting
+	return !since.IsZero() && !lasting, lasting
 }
 
 func (t *target) logOutage(p hold.Period, now time.Time) {

@@ -106,6 +106,10 @@ func earlierOutage(line job.Line, s *job.Snapshot) (since time.Time, last hold.A
 func (t *Turn) work(s *job.Snapshot) hold.Work {
 	r := &s.Job.Request
 	w := hold.Work{ID: t.Entry.ID, User: job.TenantOfUser(r.UserID).Name().Owner, Path: t.path, Order: uint64(t.Entry.Order)}
+	w.Bytes = size(s)
+	if result := s.State.Result; result != nil {
+		w.Bytes += result.Length
+	}
 	line := t.place.tenantQueue.target.q.cfg.Line
 	if w.Tried = wasTried(line, s); line == job.Deliveries {
 		w.Capped, w.Spare = r.WebhookMaxRetries != nil, math.MaxInt

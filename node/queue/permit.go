@@ -52,10 +52,11 @@ type Turn struct {
 	released  bool   // guarded by the target's lock
 	abandoned bool   // likewise
 
-	heldWhileDown bool       // set by Release
-	beyondLimit   bool       // a delivery has started beside hung ones
-	heldWork      *hold.Work // set if MayAttempt has returned false
-	path          uint64     // set by MayAttempt
+	heldWhileDown   bool       // set by Release
+	expectedFailure bool       // see hold.Verdict.Expected
+	beyondLimit     bool       // a delivery has started beside hung ones
+	heldWork        *hold.Work // set if MayAttempt has returned false
+	path            uint64     // set by MayAttempt
 }
 
 // Load returns the load at the time the permit was issued, including this job.
@@ -87,6 +88,7 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 	if turn.place.tenantQueue.shared() { // one tenant's Retry-After must not pause the others in a shared queue
 		s.RetryAfter = pace.RetryAfter{}
 	}
+	s.Repeated = s.Repeated || turn.expectedFailure
 	t.noteResponse(turn, &s, now)
 	s, turn.heldWhileDown = t.pace.Budget().Hold(s, now)
 	if opened := t.returnSlot(turn, s, now); opened != pace.BreakerClosed {

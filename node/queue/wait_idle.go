@@ -54,8 +54,12 @@ func (t *target) canProgress(by time.Time, bounded bool) bool {
 		return true
 	}
 	now := time.Now()
-	onlyHeld := t.outage.Holds(now) || t.outage.Len() > 0 && queued == 0 && !t.reading
-	if t.paused || t.q.keepsBacklog() || onlyHeld {
+	switch brief, _ := t.outage.age(now); {
+	case t.paused, t.q.keepsBacklog():
+		return false
+	case brief && t.backlog > 0:
+		return true
+	case t.outage.Holds(now), t.outage.Len() > 0 && queued == 0 && !t.reading:
 		return false
 	}
 	f, wait := t.pace.Next(now)

@@ -40,10 +40,10 @@ func (c *Controller) AdmitUser(r *job.Request) error {
 	}
 	tenant := job.TenantOfUser(r.UserID)
 	pending, others := c.Webhooks.Tenant(tenant)
-	if held, bytes := c.Webhooks.Held(tenant); bytes > 0 {
+	if held, bytes := c.Webhooks.Held(tenant); held > 0 {
 		if !c.Webhooks.IsDown(r.WebhookURL) {
 			pending -= held
-		} else if share := c.View().DBMaxBytes / heldShareDivisor; share > 0 && bytes > share && held > 0 {
+		} else if share := c.View().DBMaxBytes / heldShareDivisor; share > 0 && bytes > share {
 			return c.Refuse(&fault.Error{
 				Kind:   fault.Overloaded,
 				Detail: fmt.Sprintf("the receiver of webhook_url is down, and held webhooks take %d bytes of the store, the limit is %d", bytes, share),

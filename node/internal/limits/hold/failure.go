@@ -8,8 +8,8 @@ import (
 )
 
 // quick is the time within which a 502 or a closed connection means that no server took the request. It covers a proxy's usual
-// connect timeout of 3 s.
-const quick = 5 * time.Second
+// connect timeouts of 3 and 5 s.
+const quick = 6 * time.Second
 
 // Failure is what an attempt says about its host.
 type Failure uint8
@@ -27,6 +27,8 @@ const (
 
 // Unsent reports whether the request cannot have reached the host.
 func (f Failure) Unsent() bool { return f == Unconnected || f == BadHandshake }
+
+func (f Failure) lacksServer() bool { return f == Closed || f == NoServer }
 
 // OfStatus classifies a response that took the given time. The statuses from 520 on are Cloudflare's.
 func OfStatus(status int, took time.Duration) Failure {
@@ -61,6 +63,7 @@ type Work struct {
 	User, Path uint64
 	Order      uint64    // sorts the work by its arrival in the queue
 	Tried      bool      // it has had an attempt
+	Bytes      int64     // what it takes in the store
 	Spare      int       // attempts that it has left before its last
 	Capped     bool      // it has its own number of retries, which caps the attempts that connect
 	Deadline   time.Time // zero if it has none
@@ -72,6 +75,8 @@ type Verdict struct {
 	Held Period
 	// Free means that the attempt uses no retry.
 	Free bool
+	// Expected means that the path has had no server for a while, beside others that work. The failure is then no sign of overload.
+	Expected bool
 	// ChargeFirst means that the work's first attempt counts after all. It was free because nothing was known yet.
 	ChargeFirst bool
 }

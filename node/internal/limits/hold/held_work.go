@@ -13,7 +13,7 @@ func (o *Outage[T]) Add(item T, w Work) {
 	if o.held == nil {
 		o.held, o.turns = make(map[T]Work), make(map[uint64]time.Time)
 	}
-	o.held[item] = w
+	o.held[item], o.bytes = w, o.bytes+w.Bytes
 	if r := o.failing[w.ID]; r != nil {
 		r.held = true
 	}
@@ -21,7 +21,8 @@ func (o *Outage[T]) Add(item T, w Work) {
 
 // Remove undoes Add, and reports whether the item was held.
 func (o *Outage[T]) Remove(item T) bool {
-	_, ok := o.held[item]
+	w, ok := o.held[item]
+	o.bytes -= w.Bytes
 	if delete(o.held, item); ok && len(o.held) == 0 {
 		o.held, o.turns = nil, nil // a map never shrinks
 	}
@@ -30,6 +31,9 @@ func (o *Outage[T]) Remove(item T) bool {
 
 // Len returns the number of held items.
 func (o *Outage[T]) Len() int { return len(o.held) }
+
+// MeanBytes returns the average size of the held work.
+func (o *Outage[T]) MeanBytes() int64 { return o.bytes / int64(max(len(o.held), 1)) }
 
 // All yields the held items in any order.
 func (o *Outage[T]) All() iter.Seq[T] { return maps.Keys(o.held) }

@@ -42,6 +42,7 @@ type Outage[T comparable] struct {
 	sweepAt time.Time
 
 	held     map[T]Work
+	bytes    int64                // the sum of Work.Bytes in held
 	turns    map[uint64]time.Time // when each user last had a trial
 	forcedAt time.Time            // see TryNow
 	partial  Period               // the oldest outage of a path that has held work
@@ -70,7 +71,7 @@ type record struct {
 	first    time.Time // the first failure, from which Limit bounds all waits
 	since    time.Time // the first failure since the path last recovered
 	failedAt time.Time
-	last     Failure
+	last     Attempt
 	count    int // failures of attempts that have connected
 	free     int // those of them that have used no retry
 	backoff  time.Duration
@@ -150,11 +151,11 @@ func (o *Outage[T]) awaited(pathID uint64, r *record, now time.Time) (s *scope, 
 		s, p = &o.host, o.periodOf(&o.host)
 	case path.down():
 		s, p = path, o.periodOf(path)
-	case path != nil && r != nil && (r.last == NoServer || r.last == Closed) && !o.isOwn(path, r):
-		s, p = path, Period{Since: r.since, Until: r.since.Add(grace), Error: path.last.Error}
+	case path != nil && r != nil && r.last.Failure.lacksServer() && !o.isOwn(path, r):
+		s, p = path, Period{Since: r.since, Until: r.since.Add(grace)}
 	}
 	if r != nil && !o.host.last.Failure.Unsent() {
-		p.Until = earlier(p.Until, r.first.Add(o.Limit))
+		p.Until, p.Error = earlier(p.Until, r.first.Add(o.Limit)), r.last.Error
 	}
 	if !now.Before(p.Until) {
 		return nil, Period{}
@@ -164,7 +165,7 @@ func (o *Outage[T]) awaited(pathID uint64, r *record, now time.Time) (s *scope, 
 
 // isOwn reports whether a job causes its failures. A proxy that closes connections cannot tell paths apart.
 func (o *Outage[T]) isOwn(path *scope, r *record) bool {
-	return path != nil && path.blames(r) || r.last == Closed && o.host.blames(r)
+	return path != nil && path.blames(r) || r.last.Failure == Closed && o.host.blames(r)
 }
 
 // Fail records a failed attempt. jitter is uniform in [0,1).
@@ -180,7 +181,7 @@ func (o *Outage[T]) Fail(w Work, a Attempt, now time.Time, jitter float64) (v Ve
 		return v
 	}
 	path, r := o.track(&w, now)
-	r.last, r.failedAt, r.backoff = a.Failure, now, 0
+	r.last, r.failedAt, r.backoff = a, now, 0
 	own := o.isOwn(path, r)
 	if r.since.Before(path.recoveredAt) { // the earlier failures were the outage's, and this may be the next outage
 		r.since, r.count, r.free = now, 0, 0
@@ -195,6 +196,7 @@ func (o *Outage[T]) Fail(w Work, a Attempt, now time.Time, jitter float64) (v Ve
 	if a.Failure != Rejected && !v.Held.Since.IsZero() {
 		r.backoff = backoff.Jitter(backoff.Delay(r.count, time.Second, o.BackoffMax), jitter)
 	}
+	v.Expected = a.Failure == NoServer && path.down() && o.host.upAt.Sub(path.since) >= Lasting
 	v.ChargeFirst = own && r.count == 1 && r.free == 1
 	r.count++
 	if v.Free {
@@ -234,7 +236,11 @@ func (o *Outage[T]) Recall(w Work, a Attempt, since, now time.Time) {
 	scopes := []*scope{&o.host}
 	if !a.Failure.Unsent() {
 		path, r := o.track(&w, now)
-		r.first, r.last, scopes = since, a.Failure, append(scopes, path)
+		r.first, r.since, r.last, scopes = since, since, a, append(scopes, path)
+		if a.Failure.lacksServer() && now.Sub(since) < grace { // it may be alone; otherwise further failures show the outage again
+			path.failedAt = now
+			return
+		}
 	}
 	for _, s := range scopes {
 		if s.upAt.IsZero() && !s.down() {

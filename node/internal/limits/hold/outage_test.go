@@ -207,6 +207,7 @@ func TestPathStaysDownBesideOthersAndExpires(t *testing.T) {
 	s.succeed(2)
 	s.Next(s.now)
 	s.want(!s.Holds(s.now) && s.IsDown(1, s.now) && s.Period(s.now).Partial > 0, "that only the path is down")
+	s.want(s.fail(work(0), NoServer).Expected && !s.fail(work(0), Ran).Expected, "that only a failure without a server is expected")
 	s.pass(30 * time.Minute)
 	for i := range 10 {
 		s.want(!s.fail(work(10+i), NoServer).Free && !s.Holds(s.now), "no further hold")
@@ -363,6 +364,13 @@ func TestRecalledOutageKeepsItsStart(t *testing.T) {
 		s.Recall(work(1), Attempt{Failure: f}, since, s.now)
 		s.want(s.Admit(work(1).last(), s.now), "that an outage that has ended is not recalled")
 	}
+}
+
+func TestRecalledLoneJobKeepsItsTenMinutes(t *testing.T) {
+	s := newScene(t)
+	since := s.now.Add(-time.Minute)
+	s.Recall(work(0), Attempt{Failure: NoServer}, since, s.now)
+	s.want(s.fail(work(0), NoServer).Held.Until.Equal(since.Add(grace)) && !s.Holds(s.now), "no outage")
 }
 
 func TestOldFailuresAreForgotten(t *testing.T) {

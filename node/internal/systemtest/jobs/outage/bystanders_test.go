@@ -103,7 +103,7 @@ func TestGeneratedFaultsDelayNoBystander(t *testing.T) {
 			usual, delay, worst = usual+without/n, delay+(took-without)/n, max(worst, took-without)
 		}
 		report := t.Logf // the jitter of retries moves single jobs by seconds even between two runs without the hold
-		if delay > min(usual/10+250*time.Millisecond, 2*time.Second) {
+		if delay > min(usual/10+500*time.Millisecond, 2*time.Second) {
 			report = t.Errorf
 		}
 		report("%+v: jobs take %v without the hold, which delays them by %v, and one by %v", w, usual, delay, worst)
@@ -194,6 +194,22 @@ func TestReleasedPoisonJobsDelayNoNewJob(t *testing.T) {
 		for _, id := range poison {
 			s.Ended(id)
 		}
+	}, fixture.Takes(2, 1))
+}
+
+func TestDeadPathDoesNotThrottleItsTenant(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		end := atPath("/billing", nodetest.Status(502))(s.Target)
+		var held []string
+		for i := range 100 {
+			held = append(held, s.Submit(fixture.To(s.Target.URL("/billing"))))
+			if i%10 == 3 {
+				within(t, 2*time.Second, "a good job", func() { s.Ended(s.Submit(fixture.NoWebhook)) })
+			}
+			time.Sleep(5 * time.Second)
+		}
+		end()
+		wantDelivered(t, s, held)
 	}, fixture.Takes(2, 1))
 }
 

@@ -52,6 +52,16 @@ func TestHeldWorkDoesNotDelayAStop(t *testing.T) {
 	}
 }
 
+func TestStopOutlastsABriefRestartOfTheTarget(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		submit(s, 30, 1)
+		time.AfterFunc(2*time.Second, s.Target.Stop)
+		time.AfterFunc(3*time.Second, s.Target.Start)
+		s.Node.Stop()
+		s.WantTargetRequests(31)
+	}, fixture.Takes(5, 1))
+}
+
 // accepted submits jobs of one application, and returns how many the node has accepted.
 func accepted(t *testing.T, s *fixture.Stage, jobs int, edit ...func(*client.Submission)) (n int) {
 	t.Helper()
@@ -103,6 +113,13 @@ func TestHeldWebhooksTakeAQuarterOfTheStore(t *testing.T) {
 		if n := accepted(t, s, 10, large, toReceiver(s.Fleet.Receiver("healthy.test").URL("/"))); n != 10 {
 			t.Errorf("%d jobs for a healthy receiver are accepted", n)
 		}
+		var small []string
+		for range 3 {
+			small = append(small, s.Submit(fixture.User("small")))
+			time.Sleep(2 * time.Second)
+		}
+		s.Receiver.Start()
+		wantDelivered(t, s, small)
 	}, func(c *node.Config) { c.DBMaxBytes = 64 << 20 })
 }
 
