@@ -26,6 +26,7 @@ import (
 const plainRecheck = 50 * time.Millisecond
 
 // A bot that names itself is one user, whatever its addresses. All names share botAccounts users, so invented ones gain little.
+// Together they weigh as much as one other user.
 const botAccounts = 8
 
 // plainCalls is what a target has for plain calls.
@@ -68,7 +69,7 @@ func (t *target) newPlainCall(j *job.Job) *plainCall {
 	if t.q.cfg.HasOneShare != nil && t.q.cfg.HasOneShare(r.UserID) {
 		c.User, c.Named = xxhash.Sum64String(r.UserID), true
 	} else if name := useragent.Bot(agent); name != "" && isSafe && strings.HasPrefix(r.UserID, "ip-") {
-		c.User, c.Cookies, c.Browser = xxhash.Sum64String(name)%botAccounts, "", false
+		c.User, c.Weight, c.Cookies, c.Browser = xxhash.Sum64String(name)%botAccounts, 1.0/botAccounts, "", false
 	}
 	return c
 }
@@ -82,7 +83,7 @@ func (t *target) setPlain(p *Place, c *plainCall) {
 		t.plain = new(plainCalls)
 	}
 	weight := t.pace.Weight(p.price.User)
-	c.Item, c.Rank, c.Weight, c.Named = p, p.tenantQueue.rank(), cmp.Or(weight, 1), c.Named || weight > 0
+	c.Item, c.Rank, c.Weight, c.Named = p, p.tenantQueue.rank(), cmp.Or(weight, c.Weight, 1), c.Named || weight > 0
 	if p.earlier != nil {
 		if c.work = p.earlier.work; c.Unsafe {
 			c.Follow(&p.earlier.Call)
