@@ -182,7 +182,9 @@ func (w *peerWiring) newRouteOwners() *routeowner.Table {
 		Unavailable: func() bool { return w.draining.Load() || w.storage.full() },
 		Learning:    w.limits.policy.AwaitsShare,
 		HasOrphans:  func() bool { return w.via.Load().HasOrphans() },
-		HasWork:     func(target string) bool { return w.jobs.queue.Load(job.Lane{Target: target}).TargetBacklog > 0 },
+
+		MergeLearned: w.pool.registry.MergeLearned,
+		HasWork:      func(target string) bool { return w.jobs.queue.Load(job.Lane{Target: target}).TargetBacklog > 0 },
 	})
 }
 

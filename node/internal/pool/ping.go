@@ -1,7 +1,6 @@
 package pool
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -21,7 +20,8 @@ const lagTick = 5 * time.Millisecond
 
 // Ping implements placement.PlainLimits.
 func (r *Registry) Ping(ctx context.Context, target string, first congestion.Ping, limit placement.LockedLimit) {
-	p := pinger{registry: r, check: &check{target: target}}
+	base, _ := r.healthRequest(target)
+	p := pinger{registry: r, check: &check{target: target, address: base}}
 	p.run(ctx, first, limit)
 }
 
@@ -48,7 +48,10 @@ type pinger struct {
 
 func (p *pinger) run(ctx context.Context, next congestion.Ping, locked placement.LockedLimit) {
 	for due := true; due && ctxtime.Sleep(ctx, next.Delay); {
-		locked(func(limit *congestion.Plain, now time.Time) { limit.Sending(now) })
+		locked(func(limit *congestion.Plain, now time.Time) {
+			p.registry.learned.share(p.check, limit, now)
+			limit.Sending(now)
+		})
 		result := p.ping(ctx, next.Send)
 		locked(func(limit *congestion.Plain, now time.Time) {
 			limit.Pinged(result, now)
@@ -59,8 +62,7 @@ func (p *pinger) run(ctx context.Context, next congestion.Ping, locked placement
 
 // ping measures the node's own delays even if it sends nothing.
 func (p *pinger) ping(ctx context.Context, send bool) (result congestion.PingResult) {
-	base, path := p.registry.healthRequest(p.check.target)
-	p.check.address = cmp.Or(p.check.address, base)
+	_, path := p.registry.healthRequest(p.check.target)
 	if send && path == "" && !p.isOwnServer(ctx) {
 		return congestion.PingResult{Ineligible: true}
 	}

@@ -70,6 +70,8 @@ type Registry struct {
 	fleet fleet
 	sites sync.Map // *site by target
 
+	learned learned
+
 	mu     sync.Mutex                // guards the fields below, and everything in the pools
 	pools  map[string]*entry         // has no empty pool
 	paused func(pauses.Backend) bool // nil before SetPaused

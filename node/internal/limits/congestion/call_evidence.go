@@ -16,6 +16,7 @@ func (p *Plain) judge(c *Call, o Outcome, now time.Time) {
 	case o == Served && !c.gone:
 		c.kind.servedAt = now
 		p.failures.served(c, now)
+		p.doubt.served(c.Result.Took)
 		p.ceiling.sawRoom(fromFailures, c.total, c.sent, now)
 		p.prove(c, now)
 		p.judgeDuration(c, now)
@@ -69,8 +70,7 @@ func (p *Plain) endedLate(c *Call, now time.Time) {
 }
 
 func (p *Plain) applyLateCall(c *Call, fits int, now time.Time) {
-	behindLoop := p.pings.lateInARow > 0 && p.pings.behindShort
-	if behindLoop || c.lane == short && shortCallsExplain(c.took(now)-c.kind.usual, p.shortWork-c.shortWork, p.shortSize(), c.company) {
+	if c.lane == short && shortCallsExplain(c.took(now)-c.kind.usual, p.shortWork-c.shortWork, p.shortSize(), c.company) {
 		return
 	}
 	limit, _, _ := p.blamed(c)

@@ -9,6 +9,7 @@
 //
 // evidence.go and call_evidence.go apply it to the limits (limit.go), and plain.go admits calls by those.
 // relief.go refutes lateness that does not depend on the company. A call's company is the other calls in flight.
+// A node that has never seen the backend idle starts from what a peer has learned (learned.go), or doubts its first pings (doubt.go).
 //
 // The package has no clock, goroutine or lock.
 package congestion

@@ -70,7 +70,6 @@ type pings struct {
 	idleAt          time.Time // of the latest ping that was not delayed at all
 	relief          relief
 	seesQueue       bool // pings have been late enough to lower the limit
-	behindShort     bool // the latest has waited for short calls
 	answered        int
 	failing         bool // the latest was not answered
 	ineligible      bool
@@ -181,7 +180,6 @@ func (g *pings) judge(took time.Duration, now snapshot) (e pingEvidence) {
 	if g.unexplained <<= 1; e.unexplained && delay > leastDelay {
 		g.unexplained |= 1
 	}
-	g.behindShort = shortCallsExplain(took-g.best, now.shortWork-g.sent.shortWork, now.shortSize, g.sent.company)
 	if g.delayed <<= 1; delay > jitter {
 		g.delayed |= 1
 	} else {
@@ -219,7 +217,8 @@ func (g *pings) queue(took time.Duration, unexplained bool, now snapshot) eviden
 	// One late ping may have met a pause of the backend.
 	mayPass := g.lateInARow == 1 || !unexplained && !g.busyFor(standingTime)
 	ends := now.ends - g.sent.ends
-	if g.sent.company <= 1 || g.behindShort || ends == 0 && !unexplained || mayPass && !now.lowered || now.distrusted {
+	behindShort := shortCallsExplain(took-g.best, now.shortWork-g.sent.shortWork, now.shortSize, g.sent.company)
+	if g.sent.company <= 1 || behindShort || ends == 0 && !unexplained || mayPass && !now.lowered || now.distrusted {
 		return evidence{}
 	}
 	if g.seesQueue = true; ends == 0 { // it has shared a processor with the calls, or they are long

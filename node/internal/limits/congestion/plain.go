@@ -57,6 +57,7 @@ type Plain struct {
 	shortWork time.Duration // the sum of the sizes of the short calls that have ended
 
 	pings    pings
+	doubt    doubt
 	failures failures
 	polls    polls
 	proof    proof
@@ -120,6 +121,10 @@ func (p *Plain) Admits(c *Call, now time.Time) bool {
 	if p.pings.awaitsFirst(now) {
 		return false
 	}
+	if p.doubt.holds(k, now) {
+		p.heldAt = now
+		return p.doubt.trial && k.kin() == 0
+	}
 	var full *plainLimit
 	switch lane := p.laneOf(c, k); {
 	case p.kindIsFull(c, k, lane):
@@ -134,7 +139,7 @@ func (p *Plain) Admits(c *Call, now time.Time) bool {
 	if k.heldAt = now; full.state != open {
 		p.heldAt = now
 	}
-	full.hold(p.patience(full, c, k), now)
+	full.hold(p.patience(full, c, k, now), now)
 	return false
 }
 
@@ -153,8 +158,10 @@ func (p *Plain) kindIsFull(c *Call, k *kindState, lane lane) bool {
 }
 
 // patience returns how long a limit that holds a call waits for evidence before it rises without any.
-func (p *Plain) patience(full *plainLimit, c *Call, k *kindState) time.Duration {
+func (p *Plain) patience(full *plainLimit, c *Call, k *kindState, now time.Time) time.Duration {
 	switch {
+	case full == &p.limit && full.value < fewCalls && p.doubt.remeasures(now): // its first calls may be long ones
+		return PingTimeout
 	case p.suspect, c.Computes && c.Usual == 0, full == &k.limit && k.lateness.wasted >= minLate:
 		return memory
 	case full == &p.limit && full.state == open && !p.pings.usable():
@@ -174,6 +181,7 @@ func (p *Plain) Start(c *Call, now time.Time) {
 	p.count(c, 1)
 	k.lateness.promptShare *= 1 - 1.0/shareCalls
 	p.failures.started(c, now)
+	p.doubt.trial = p.doubt.trial && !p.doubt.holds(k, now)
 	if c.lane == polling {
 		c.ExpectedWork = 0
 	}
@@ -209,6 +217,7 @@ func (p *Plain) Done(c *Call, o Outcome, now time.Time) {
 	if limited := p.limit.state != open || c.kind.limit.state != open; c.late && !c.Result.Rebase && c.Result.Company > 1 {
 		c.Result.Waited = limited || c.lane == short
 	}
+	p.doubt.correct(c)
 	c.kind.allEnds++
 	switch c.lane {
 	case short:
@@ -226,19 +235,20 @@ func (p *Plain) Done(c *Call, o Outcome, now time.Time) {
 
 // NextPing returns the ping that is due, if any: while a limit is in use or calls are late, and for the first calls.
 func (p *Plain) NextPing(now time.Time) (_ Ping, due bool) {
-	if len(p.running) == 0 {
+	if len(p.running) == 0 && !p.doubt.drains(now) {
 		return Ping{}, false
 	}
-	loaded := !p.limit.admits(p.calls[ordinary]) || p.suspect || now.Sub(p.heldAt) < time.Second
+	loaded := !p.limit.admits(p.calls[ordinary]) || p.suspect || p.doubts() || now.Sub(p.heldAt) < time.Second
 	return p.pings.next(loaded, now)
 }
 
 // Sending records that the Delay of a Ping is over.
-func (p *Plain) Sending(now time.Time) { p.pings.sent = p.snapshot(now) }
+func (p *Plain) Sending(now time.Time) { p.pings.sent, p.doubt.quickest = p.snapshot(now), 0 }
 
 // Pinged records the result of a Ping. The caller must then call NextPing.
 func (p *Plain) Pinged(r PingResult, now time.Time) {
 	p.applyPing(p.pings.record(r, p.snapshot(now)), now)
+	p.reviewDoubt(r.Took, now)
 	p.review(now)
 }
 

@@ -128,7 +128,7 @@ func TestFewCallsThatOnlyWaitAreMostlyUnheldBesideShortRenders(t *testing.T) {
 }
 
 func TestCallsThatOnlyWaitAreServedBesideLongRenders(t *testing.T) {
-	expectMostly(t, 4, func(s *site) bool {
+	expectMostly(t, 5, func(s *site) bool {
 		s.workers.size = 1
 		calls := s.arrive(s.add(page{cost: second, workers: new(workers), async: true}, 0), 15)
 		s.run(8 * second)

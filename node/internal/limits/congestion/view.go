@@ -47,6 +47,8 @@ func (p *Plain) busiestKind() *kindState {
 // Explain returns the reason for the current value, for operators.
 func (p *Plain) Explain() string {
 	switch {
+	case p.doubt.drains(p.reviewedAt):
+		return "the first probes were slow, so the node lets the backend's queue drain"
 	case p.ceiling.value > 0 && (p.limit.state == open || p.ceiling.value <= p.limit.value):
 		return "the backend fails requests with more in flight"
 	case p.bindingKind() != nil:

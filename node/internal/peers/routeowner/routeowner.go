@@ -40,6 +40,8 @@ type Report struct {
 	Loads hop.Loads `json:"loads,omitempty"`
 	// Bases holds what limits the plain calls of each route. A route without an entry needs its owner, as all do at an older node.
 	Bases map[string]congestion.Basis `json:"bases,omitempty"`
+	// Learned holds the latest that any member has learned about each backend of plain calls. An older node omits and ignores it.
+	Learned map[string]congestion.Learned `json:"learned,omitempty"`
 }
 
 // Config configures a Table.
@@ -53,6 +55,8 @@ type Config struct {
 	Loads func() hop.Loads
 	// Bases returns this node's Report.Bases. It may be nil.
 	Bases func() map[string]congestion.Basis
+	// MergeLearned takes a peer's Report.Learned or nil, and returns this node's. It may be nil.
+	MergeLearned func(map[string]congestion.Learned) map[string]congestion.Learned
 	// HasOrphans returns this node's Report.Orphans. It may be nil.
 	HasOrphans func() bool
 	// HasWork reports whether this node has unfinished jobs for a target.
@@ -129,6 +133,9 @@ func (t *Table) Report() *Report {
 	if t.cfg.Bases != nil {
 		r.Bases = t.cfg.Bases()
 	}
+	if t.cfg.MergeLearned != nil {
+		r.Learned = t.cfg.MergeLearned(nil)
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for target, c := range t.claims {
@@ -139,6 +146,9 @@ func (t *Table) Report() *Report {
 
 // Observe records the report of a peer. It is nil if the peer has responded without one.
 func (t *Table) Observe(id string, r *Report) {
+	if r != nil && t.cfg.MergeLearned != nil {
+		t.cfg.MergeLearned(r.Learned)
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.peers[id] = r

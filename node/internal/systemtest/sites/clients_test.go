@@ -242,7 +242,11 @@ func (t *traffic) send(u *user, c call, deadline time.Time) bool {
 }
 
 func (t *traffic) newRequest(ctx context.Context, u *user, c call) *http.Request {
-	request, err := http.NewRequestWithContext(ctx, c.method, t.urls[rand.N(len(t.urls))]+c.path, strings.NewReader(c.body))
+	base := t.urls[rand.N(len(t.urls))]
+	if t.bypassFor > 0 && time.Since(t.began) < calmTime+t.bypassFor {
+		base = "http://" + serviceAddress
+	}
+	request, err := http.NewRequestWithContext(ctx, c.method, base+c.path, strings.NewReader(c.body))
 	if err != nil {
 		panic(err)
 	}

@@ -31,6 +31,8 @@
 //   - One URL becomes 2 to 8 times slower by itself. The demand is that after the change.
 //   - The server closes each connection unannounced, as uWSGI does.
 //
+// From seed 200001, the clients go directly to the service until 1 to 5 s into the surge, so the node has never seen it idle.
+//
 // To play many seeds, run
 //
 //	make bench-sites SEEDS=1-100

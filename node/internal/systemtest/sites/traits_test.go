@@ -44,6 +44,8 @@ type traits struct {
 	slowdown       float64 // one URL's cost grows by this factor at slowdownAfter, and is then that of its template
 	slowdownAfter  time.Duration
 	closesSilently bool // after each response, as uWSGI does
+
+	bypassFor time.Duration // the contender gets its first request so long after the surge has begun
 }
 
 // changingTemplate is the index of the template that has the slowdown.
@@ -51,6 +53,9 @@ const changingTemplate = 1
 
 // firstExtendedSeed is the first seed that draws the last block of traits. Lower seeds keep their sites, and so their published figures.
 const firstExtendedSeed = 100_001
+
+// firstOverloadedSeed is the first seed whose surge begins before the contender gets any request.
+const firstOverloadedSeed = 200_001
 
 func drawTraits(seed uint64) traits {
 	r := newRandom(seed, traitStream)
@@ -74,6 +79,9 @@ func drawTraits(seed uint64) traits {
 	}
 	if seed >= firstExtendedSeed {
 		t.extend(r)
+	}
+	if seed >= firstOverloadedSeed {
+		t.bypassFor = seconds(r.logUniform(1, 5))
 	}
 	return t
 }
@@ -177,6 +185,7 @@ func (s *site) traitNames() (names []string) {
 	addIf(s.luckyEvery > 0 && s.capacity[database]+s.capacity[dependency] > 0, "1 in %d jumps the queue", s.luckyEvery)
 	addIf(s.slowdown > 0, "%.1f times slower at %.0f s", s.slowdown, s.slowdownAfter.Seconds())
 	addIf(s.closesSilently, "closes unannounced")
+	addIf(s.bypassFor > 0, "surge %.1f s before the node", s.bypassFor.Seconds())
 	addIf(s.singleURL, "single url")
 	return names
 }

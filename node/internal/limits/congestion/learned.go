@@ -1,0 +1,35 @@
+package congestion
+
+import "time"
+
+// Learned is what a node has learned about a backend. A member that takes over the backend's calls starts from it.
+type Learned struct {
+	// Ping is the shortest ping, or 0.
+	Ping time.Duration `json:"ping,omitempty"`
+	// Limit is the number of ordinary calls that fit, or 0 if evidence holds no call.
+	Limit int       `json:"limit,omitempty"`
+	At    time.Time `json:"at"`
+}
+
+// Share adopts from the latest Learned of any member what p has not measured itself. It returns the one that replaces it.
+func (p *Plain) Share(l Learned, now time.Time) Learned {
+	if l.Ping > 0 && p.doubts() {
+		p.pings.best, p.doubt.settled = min(p.pings.best, l.Ping), true
+	}
+	if l.Limit > 0 && now.Sub(l.At) < memory/2 && p.limit.state == open && now.Sub(p.heldAt) > memory {
+		// One call waits until the peer's have ended, so that the next round shows the usual durations.
+		p.limit.lower(1, fromCalls, 0, now)
+		p.limit.step, p.doubt.until = max(l.Limit-1, 1), now
+	}
+	if p.pings.untried() || p.doubts() {
+		return l
+	}
+	own := Learned{Ping: p.pings.best, At: now}
+	if own.Ping >= slowPing && !p.doubt.settled { // pings fail, so nothing has confirmed it
+		own.Ping = l.Ping
+	}
+	if now.Sub(p.heldAt) < pollTime {
+		own.Limit = max(p.Slots()-len(p.running)+p.calls[ordinary], 1)
+	}
+	return own
+}
