@@ -45,6 +45,11 @@ func TestRollingRestartKeepsASiteProtected(t *testing.T) {
 					time.Sleep(100 * time.Millisecond)
 				}
 			}
+			for range 8 { // every node sees the site idle
+				for _, r.Node = range r.Nodes {
+					r.CallPort("GET", "/page").Want(t, 200, "")
+				}
+			}
 			crawl(80 * time.Second)
 			site.peak.Store(0)
 			for i, n := range r.Nodes {
@@ -58,7 +63,7 @@ func TestRollingRestartKeepsASiteProtected(t *testing.T) {
 				crawl(5 * time.Second)
 			}
 			time.Sleep(10 * time.Second)
-			if peak := site.peak.Load(); peak > 60 {
+			if peak := site.peak.Load(); peak > 40 {
 				t.Errorf("%s: the four workers had up to %d requests", backend, peak)
 			}
 		}, func(c *node.Config) { c.ConfigPath = path })
