@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -90,24 +92,29 @@ func (w *modelWiring) addFence() {
 
 // connect shares the owners of objects and the revocations with the other nodes.
 func (w *modelWiring) connect(ctx context.Context) error {
-	w.addOwnerSharing()
+	w.addOwnerSharing(ctx)
 	return w.addRevocations(ctx)
 }
 
 // addOwnerSharing registers the exchange of the owners of objects with the node's peers and Valkey.
-func (w *modelWiring) addOwnerSharing() {
+func (w *modelWiring) addOwnerSharing(ctx context.Context) {
 	var copies owners.Copies
 	if w.storage.replicator != nil {
 		copies = w.storage.replicator
 	}
+	identity, err := storeIdentity(ctx, w.storage.local)
+	if err != nil { // the peers then get all records
+		identity = rand.Uint64()
+	}
+	storeID := strconv.FormatUint(identity, 16)
 	var syncer *owners.Syncer
 	var routes []mux.Route
 	switch {
 	case w.peers.cluster != nil:
-		syncer = owners.NewSyncer(w.isolation.Owners, w.cfg.memberID(), w.peers.cluster, copies, w.isolatesUsers)
+		syncer = owners.NewSyncer(w.isolation.Owners, storeID, w.peers.cluster, copies, w.isolatesUsers)
 		routes = peerRoute(owners.PeerPath, syncer)
 	case copies != nil:
-		syncer = owners.NewSyncer(w.isolation.Owners, w.cfg.memberID(), nil, copies, w.isolatesUsers)
+		syncer = owners.NewSyncer(w.isolation.Owners, storeID, nil, copies, w.isolatesUsers)
 	default:
 		return
 	}

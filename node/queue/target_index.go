@@ -128,7 +128,7 @@ func (t *target) forgettable(now time.Time) bool {
 		l.AccountQueue.Given() || l.SlowStart != s.SlowStart
 	wait, _ := b.Wait(now)
 	breaker, _ := b.Breaker().Open(now)
-	knownOnlyHere := !t.outage.addAgainAt.IsZero() && !t.q.cfg.KnownHosts.Has(t.name) // the set was full
+	knownOnlyHere := t.outage.Known && (t.q.cfg.KnownHosts == nil || !t.q.cfg.KnownHosts.Has(t.name)) // the set was full
 	return !hinted && wait == 0 && breaker == pace.BreakerClosed && !knownOnlyHere
 }
 

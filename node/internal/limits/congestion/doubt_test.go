@@ -107,3 +107,13 @@ func TestPingOfAPeerSparesASlowSiteTheDrain(t *testing.T) {
 		t.Errorf("a call has waited %v", p.held)
 	}
 }
+
+func TestPingFromBeforeADeployThrottlesNoHealthySite(t *testing.T) {
+	s := newSite(0, 400*ms)
+	p := s.arrive(s.add(page{cost: second}, 0), 15)
+	s.run(500 * ms)
+	s.Plain.Share(congestion.Learned{Ping: 20 * ms, At: s.now}, s.now)
+	if s.run(30 * second); p.held > second {
+		t.Errorf("a call has waited %v", p.held)
+	}
+}

@@ -13,7 +13,8 @@ type Learned struct {
 
 // Share adopts from the latest Learned of any member what p has not measured itself. It returns the one that replaces it.
 func (p *Plain) Share(l Learned, now time.Time) Learned {
-	if l.Ping > 0 && p.doubts() {
+	// A quicker ping of a peer that held no calls may be from before a deploy that has made the page slower.
+	if l.Ping > 0 && p.doubts() && (l.Limit > 0 || l.Ping > p.pings.best*3/4) {
 		p.pings.best, p.doubt.settled = min(p.pings.best, l.Ping), true
 	}
 	if l.Limit > 0 && now.Sub(l.At) < memory/2 && p.limit.state == open && now.Sub(p.heldAt) > memory {

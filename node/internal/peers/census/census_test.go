@@ -151,3 +151,25 @@ func TestClearedTimeOutlastsARestartButNotTheMembersNextProcess(t *testing.T) {
 		t.Error("the time applies to a later process")
 	}
 }
+
+func TestHeirsAreIntactOnlyIfNoneMayHaveLostItsDisk(t *testing.T) {
+	now := time.Now().UnixMilli()
+	gone := Entry{ID: "gone", At: now - 1000, StartedAt: now - 9000, Leaving: true, Stopped: true}
+	for name, tt := range map[string]struct {
+		heir Entry
+		err  error
+		want bool
+	}{
+		"runs":      {Entry{StartedAt: now - 9000, Jobs: 1}, nil, true},
+		"retired":   {Entry{StartedAt: now - 9000, Stopped: true}, syscall.ECONNREFUSED, true},
+		"restarted": {Entry{StartedAt: now}, nil, false},
+		"crashed":   {Entry{StartedAt: now - 9000}, syscall.ECONNREFUSED, false},
+	} {
+		tt.heir.ID, tt.heir.Address, tt.heir.At = "b", "http://b", now
+		table := load(t, records{}, gone, tt.heir)
+		table.Cluster, table.Self = lonely{tt.err}, func() Entry { return Entry{ID: "a", StartedAt: now - 9000} }
+		if got := table.HeirsIntact(t.Context(), "gone"); got != tt.want {
+			t.Errorf("an heir that has %s: got %v", name, got)
+		}
+	}
+}

@@ -49,6 +49,20 @@ func (t *Table) Cleared(id string) bool {
 // ClearedBefore returns that field of a member's entry.
 func (t *Table) ClearedBefore(id string) int64 { return t.member(id).ClearedBefore }
 
+// HeirsIntact reports whether each member that may have got the work of a departed one still runs the same process, or has itself
+// stopped without work. Any other may have lost that work with its disk.
+func (t *Table) HeirsIntact(ctx context.Context, id string) bool {
+	left := t.member(id).version()
+	return t.Self().StartedAt <= left && !slices.ContainsFunc(t.members(), func(e Entry) bool {
+		leftEarlier := e.LeftAt != 0 && e.LeftAt < left
+		if e.ID == id || leftEarlier || e.Stopped && e.Jobs == 0 && e.StartedAt <= left {
+			return false
+		}
+		responds, _ := t.Probe(ctx, e.ID, e.Address)
+		return e.StartedAt > left || !responds
+	})
+}
+
 // Stopped reports whether a member's latest report is the final one of its process.
 func (t *Table) Stopped(id string) bool { return t.member(id).Stopped }
 

@@ -15,6 +15,7 @@ type Census interface {
 	Stopped(node string) bool
 	ClearedBefore(node string) int64
 	RecordCleared(node string, before int64)
+	HeirsIntact(ctx context.Context, node string) bool
 }
 
 // clearedScript returns 1 if a node has neither a lease nor work, and no work waits in any inbox, where a takeover may have put its
@@ -65,7 +66,8 @@ func (r *Replicator) findCleared(ctx context.Context, seen *seenLeases) error {
 	return nil
 }
 
-// isCleared reports whether the work under a node's lease is known to have ended or moved since the given renewal.
-func (r *Replicator) isCleared(node string, renewedAt int64) bool {
-	return r.node.Census != nil && renewedAt < r.node.Census.ClearedBefore(node)
+// isCleared reports whether the work under a node's lease is known to have ended since the given renewal, or to be in other stores.
+// In doubt, a repeated job is better than a lost one.
+func (r *Replicator) isCleared(ctx context.Context, node string, renewedAt int64) bool {
+	return r.node.Census != nil && renewedAt < r.node.Census.ClearedBefore(node) && r.node.Census.HeirsIntact(ctx, node)
 }

@@ -60,7 +60,7 @@ func (r *Replicator) takeOver(ctx context.Context, node string, renewedAt int64,
 	case !r.hasReadable(node, left):
 		return 0, nil
 	}
-	outdated := r.isCleared(node, renewedAt)
+	outdated := r.isCleared(ctx, node, renewedAt)
 	if outdated {
 		r.cfg.Logger.Warn("valkey has returned to an older state; deleting the unfinished copies of a node that had no work left", "holder", node)
 	}

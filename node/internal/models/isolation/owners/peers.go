@@ -70,14 +70,14 @@ type Syncer struct {
 	exchange.Rounds[peer]
 	table   *Table
 	copies  Copies
-	nodeID  string
+	storeID string
 	process string
 }
 
 // NewSyncer returns a Syncer, which sends records only while enabled returns true. Call it before t is used. Either peers or
-// copies may be nil.
-func NewSyncer(t *Table, nodeID string, peers exchange.Peers, copies Copies, enabled func() bool) *Syncer {
-	s := &Syncer{table: t, copies: copies, nodeID: nodeID, process: rand.Text()}
+// copies may be nil. storeID identifies the store of t, because a node may return on another disk with other records.
+func NewSyncer(t *Table, storeID string, peers exchange.Peers, copies Copies, enabled func() bool) *Syncer {
+	s := &Syncer{table: t, copies: copies, storeID: storeID, process: rand.Text()}
 	if copies != nil {
 		peers = withCopies{peers}
 	}
@@ -102,7 +102,7 @@ func (s *Syncer) update(ctx context.Context, id string, p *peer) {
 	_, _ = s.send(ctx, id, message{Records: Records{s.checkpointKey(id): checkpoint}})
 }
 
-func (s *Syncer) checkpointKey(peerID string) Key { return KeyOf("checkpoint", s.nodeID, peerID) }
+func (s *Syncer) checkpointKey(peerID string) Key { return KeyOf("checkpoint", s.storeID, peerID) }
 
 // sendPage sends one message, and reports whether another should follow at once. An empty one detects a new process, whose disk may
 // be empty. The next round repeats a message that fails.
