@@ -53,7 +53,7 @@ func WaitUnlessDown(ctx context.Context, c *client.Client, id string, maxBytes i
 	outcome, err := Wait(waiting, c, id, maxBytes, progress)
 	cancel()
 	if queued, ok := <-held; ok && err != nil {
-		return queued, nil
+		outcome, err = queued, nil // the goroutine has cancelled the wait
 	}
 	return outcome, err
 }
