@@ -29,6 +29,6 @@ func TestTaskReportsATargetThatIsDown(t *testing.T) {
 		if !regexp.MustCompile(down + `, \[200 .*\], completed$`).MatchString(got) {
 			t.Errorf("the stream is %q", got)
 		}
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // the blocking call's job must end before the node stops
 	})
 }

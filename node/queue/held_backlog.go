@@ -55,7 +55,7 @@ func (h *heldBacklog) add(t *target) {
 	}
 }
 
-// IsDown reports whether work for a URL would wait, because its host or its path is down.
+// IsDown reports whether the host or the path of a URL is down.
 func (q *Queue) IsDown(url string) bool {
 	t := q.find(job.TargetOf(url))
 	if t == nil {

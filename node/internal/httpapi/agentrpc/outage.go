@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// briefOutage is how long an agent waits for a target that is down before it is told. A restart takes less.
+	// briefOutage is how long a target must be down before a wait returns. It outlasts a restart of the target.
 	briefOutage = 10 * time.Second
 	// outageCheckInterval spaces the reads of a job for which an agent waits.
 	outageCheckInterval = 4 * time.Second

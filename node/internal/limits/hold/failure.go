@@ -14,7 +14,7 @@ const quick = 6 * time.Second
 // Failure is what an attempt says about its host.
 type Failure uint8
 
-// The failures. Those before Rejected say that there is no server.
+// The failures.
 const (
 	Inconclusive Failure = iota
 	Unconnected          // no connection, so nothing was sent
@@ -28,6 +28,7 @@ const (
 // Unsent reports whether the request cannot have reached the host.
 func (f Failure) Unsent() bool { return f == Unconnected || f == BadHandshake }
 
+// lacksServer reports whether the attempt has reached only a proxy, so that it need not use a retry.
 func (f Failure) lacksServer() bool { return f == Closed || f == NoServer }
 
 // OfStatus classifies a response that took the given time. The statuses from 520 on are Cloudflare's.

@@ -180,6 +180,7 @@ func (o *Outage[T]) Fail(w Work, a Attempt, now time.Time, jitter float64) (v Ve
 		v.Free = !v.Held.Since.IsZero()
 		return v
 	}
+	o.forgetOld(now)
 	path, r := o.track(&w, now)
 	r.last, r.failedAt, r.backoff = a, now, 0
 	own := o.isOwn(path, r)
@@ -191,7 +192,7 @@ func (o *Outage[T]) Fail(w Work, a Attempt, now time.Time, jitter float64) (v Ve
 		o.host.fail(&w, r, a, now)
 	}
 	if s, p := o.awaited(w.Path, r, now); s != nil && !w.nearsDeadline(now) {
-		v.Held, v.Free = p, a.Failure < Rejected && !own && !w.Capped
+		v.Held, v.Free = p, a.Failure.lacksServer() && !own && !w.Capped
 	}
 	if a.Failure != Rejected && !v.Held.Since.IsZero() {
 		r.backoff = backoff.Jitter(backoff.Delay(r.count, time.Second, o.BackoffMax), jitter)
@@ -207,16 +208,21 @@ func (o *Outage[T]) Fail(w Work, a Attempt, now time.Time, jitter float64) (v Ve
 	return v
 }
 
-// track returns the state of the work and of its path, and forgets what has not failed for the length of a hold.
+// forgetOld bounds the memory of a host that always has work, because Wake never clears it.
+func (o *Outage[T]) forgetOld(now time.Time) {
+	if !now.After(o.sweepAt) {
+		return
+	}
+	o.sweepAt = now.Add(grace)
+	old := now.Add(-max(o.Limit, DefaultTime))
+	maps.DeleteFunc(o.paths, func(_ uint64, s *scope) bool { return ratemath.Later(s.failedAt, s.upAt).Before(old) })
+	maps.DeleteFunc(o.failing, func(_ [16]byte, r *record) bool { return r.failedAt.Before(old) })
+}
+
+// track returns the state of the work and of its path, and creates it at the first failure.
 func (o *Outage[T]) track(w *Work, now time.Time) (*scope, *record) {
 	if o.paths == nil {
 		o.paths, o.failing = make(map[uint64]*scope), make(map[[16]byte]*record)
-	}
-	if now.After(o.sweepAt) {
-		o.sweepAt = now.Add(grace)
-		old := now.Add(-max(o.Limit, DefaultTime))
-		maps.DeleteFunc(o.paths, func(_ uint64, s *scope) bool { return ratemath.Later(s.failedAt, s.upAt).Before(old) })
-		maps.DeleteFunc(o.failing, func(_ [16]byte, r *record) bool { return r.failedAt.Before(old) })
 	}
 	if o.paths[w.Path] == nil {
 		o.paths[w.Path] = new(scope)
@@ -235,6 +241,7 @@ func (o *Outage[T]) Recall(w Work, a Attempt, since, now time.Time) {
 	}
 	scopes := []*scope{&o.host}
 	if !a.Failure.Unsent() {
+		o.forgetOld(now)
 		path, r := o.track(&w, now)
 		r.first, r.since, r.last, scopes = since, since, a, append(scopes, path)
 		if a.Failure.lacksServer() && now.Sub(since) < grace { // it may be alone; otherwise further failures show the outage again

@@ -26,7 +26,7 @@ type trials struct {
 	chosen    [16]byte // the latest trial; zero once it has ended
 	chosenAt  time.Time
 	startedAt time.Time     // zero unless the trial is in flight
-	slowest   time.Duration // of the trials that have failed
+	slowest   time.Duration // of the attempts that have ended since the streak began
 }
 
 func (w *Work) nearsDeadline(at time.Time) bool {
@@ -47,7 +47,8 @@ func (o *Outage[T]) plan(w *Work, now time.Time) (due time.Time, trialOf *scope)
 	if r != nil && !unconnected && r.failedAt.After(ratemath.Later(o.host.recoveredAt, o.forcedAt)) {
 		due = r.failedAt.Add(r.backoff)
 	}
-	usesRetry := !unconnected && (s.last.Failure >= Rejected || w.Capped || r != nil && o.isOwn(o.paths[w.Path], r))
+	lastCounted := s.last.Failure == Rejected || s.last.Failure == Ran
+	usesRetry := !unconnected && (lastCounted || w.Capped || r != nil && o.isOwn(o.paths[w.Path], r))
 	switch {
 	case s.down() && ratemath.Later(s.since, s.chosenAt).Before(o.forcedAt):
 		trialOf = s

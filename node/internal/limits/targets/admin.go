@@ -76,7 +76,7 @@ func (s *Service) view(host string, v queue.View) api.Target {
 	if s.policy.Paused(host) {
 		t.State = "paused"
 	}
-	if reason := s.waitReason(host, &v); reason != "" {
+	if reason := s.waitReason(host, v.Held); reason != "" {
 		t.RPS.Effective, t.RPS.Source = 0, reason
 		if t.Bottleneck != nil {
 			t.Bottleneck, t.DrainMS = &api.Bottleneck{Limit: reason}, 0
@@ -145,6 +145,6 @@ func queueView(l queue.LaneView) api.QueueView {
 func (s *Service) QueuePosition(ctx context.Context, e job.Entry) (api.Standing, bool, error) {
 	at, ok, err := s.jobs.Standing(ctx, e)
 	held := s.jobs.HoldOf(e)
-	why := cmp.Or(s.waitReason(e.Lane.Host(), &queue.View{Held: held}), at.For.String())
+	why := cmp.Or(s.waitReason(e.Lane.Host(), held), at.For.String())
 	return api.Standing{Position: at.Position, ETA: at.ETA, For: why, Since: at.Since, Held: held}, ok, err
 }

@@ -64,11 +64,11 @@ func (s *Service) Hold(target string) (limit time.Duration, holding bool) {
 }
 
 // waitReason returns why no job of a target can start, or "" if only its limits delay them.
-func (s *Service) waitReason(host string, v *queue.View) string {
+func (s *Service) waitReason(host string, held hold.Period) string {
 	if reason := s.policy.poolHold(host); reason != "" {
 		return reason
 	}
-	if !v.Held.Since.IsZero() && v.Held.Partial == 0 {
+	if !held.Since.IsZero() && held.Partial == 0 {
 		return targetDown
 	}
 	return ""
