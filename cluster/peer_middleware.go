@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/internal/bundle"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 )
 
@@ -64,7 +66,24 @@ func (g *peerAuth) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+	if r.URL.Path == bundle.Path {
+		if _, fromPeer := HopOf(r); fromPeer {
+			bundle.Serve(w, r, http.HandlerFunc(g.serveBundled), g.Logger)
+			return
+		}
+	}
 	g.next.ServeHTTP(w, r)
+}
+
+// serveBundled serves a request from a bundle, whose signature covers it.
+func (g *peerAuth) serveBundled(w http.ResponseWriter, r *http.Request) {
+	ofBundle, _ := HopOf(r)
+	hop, _ := parseHop(r.Header)
+	hop.From, hop.Sealed = ofBundle.From, ofBundle.Sealed
+	for _, name := range peerHeaders() {
+		delete(r.Header, name)
+	}
+	g.next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), hopKey{}, hop)))
 }
 
 // authenticate verifies the signature and the body hash. It returns the request with its Hop attached and its peer headers

@@ -67,14 +67,19 @@ func (s Seal) Sign(r *http.Request, to string, body []byte) {
 // SignHash is Sign for a body that is not in memory. sum is its SHA-256.
 func (s Seal) SignHash(r *http.Request, to string, sum [sha256.Size]byte) {
 	h := r.Header
-	h[fromHeader] = []string{s.self}
-	h[toHeader] = []string{to}
+	s.address(h, to)
 	if !s.Enforced() {
 		return
 	}
 	h[timeHeader] = []string{strconv.FormatInt(time.Now().UnixMilli(), 10)}
 	h[bodyHeader] = []string{hex.EncodeToString(sum[:])}
 	h[signatureHeader] = []string{signatureVersion + hex.EncodeToString(mac(s.secrets[0], r))}
+}
+
+// address names the sender and the receiver of a request.
+func (s Seal) address(h http.Header, to string) {
+	h[fromHeader] = []string{s.self}
+	h[toHeader] = []string{to}
 }
 
 // signatureVersion prefixes each signature, so that the scheme can change later.

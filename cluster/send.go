@@ -107,7 +107,11 @@ func (f *Forwarder) roundTrip(ctx context.Context, r *http.Request, m Member, c 
 		return nil, err
 	}
 	hop.writeTo(req.Header)
-	f.Seal.Sign(req, m.ID, c.Body)
+	if f.TransportSigns {
+		f.Seal.address(req.Header, m.ID)
+	} else {
+		f.Seal.Sign(req, m.ID, c.Body)
+	}
 	return f.Transport.RoundTrip(req)
 }
 

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // The lookup of an idempotency key skips a member that is down. That of an order key must wait for it, even after it has dropped out
@@ -127,7 +125,7 @@ func (s *Service) Retire(ctx context.Context) {
 	var sending sync.WaitGroup
 	for _, p := range s.members().peers {
 		if p.presence().health < silent {
-			sending.Go(func() { s.post(ctx, p, request{Scope: job.ScopeShared, Retires: true}, time.Second) })
+			sending.Go(func() { s.post(ctx, p, request{wireKey: noKey, Retires: true}, time.Second) })
 		}
 	}
 	sending.Wait()

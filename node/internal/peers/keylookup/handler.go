@@ -16,15 +16,31 @@ import (
 // Path is the route at which a node serves lookups. A node that predates it responds with 404 and counts as down.
 const Path = "/internal/cluster/keys"
 
-// maxRequestBytes is far more than the longest user ID and key need.
+// maxRequestBytes is far more than a group of the longest user IDs and keys needs.
 const maxRequestBytes = 1 << 20
 
-// request is the JSON body of a lookup. The key's parts are bytes, because a header may supply invalid UTF-8.
-type request struct {
-	From   string    `json:"from"`
+// wireKey is an idempotency key. Its parts are bytes, because a header may supply invalid UTF-8.
+type wireKey struct {
 	Scope  job.Scope `json:"scope"`
 	UserID []byte    `json:"user_id"`
 	Name   []byte    `json:"key"`
+}
+
+// noKey is the key of a request that has another purpose. No job has it.
+var noKey = wireKey{Scope: job.ScopeShared}
+
+func wireKeyOf(k job.Key) wireKey { return wireKey{k.Scope, []byte(k.UserID), []byte(k.Name)} }
+
+func (k wireKey) key() job.Key {
+	return job.Key{Scope: k.Scope, UserID: string(k.UserID), Name: string(k.Name)}
+}
+
+// request is the JSON body of a lookup.
+type request struct {
+	From string `json:"from"`
+	wireKey
+	// Keys holds a group of further lookups.
+	Keys []wireKey `json:"keys,omitempty"`
 	// Tenants announces jobs that the sender is about to store. A lookup of a key that is not empty announces its tenant.
 	Tenants []tenant `json:"tenants,omitempty"`
 	// Summary asks for the changes to the receiver's summary since the given version.
@@ -64,6 +80,9 @@ type response struct {
 	// Order is the response to request.Order.
 	Order   *orderReport `json:"order,omitempty"`
 	Process process      `json:"process,omitzero"`
+	// Each has a response for each of request.Keys. TakesGroups means that the node's release knows those.
+	Each        []response `json:"each,omitempty"`
+	TakesGroups bool       `json:"takes_groups,omitempty"`
 }
 
 // holds reports whether the node has jobs of the lookup's tenant.
@@ -85,15 +104,9 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		httpjson.Write(w, http.StatusOK, s.Changes(r.Context(), q.ChangesFrom))
 		return
 	}
-	key := job.Key{Scope: q.Scope, UserID: string(q.UserID), Name: string(q.Name)}
-	if key.Name != "" {
-		q.Tenants = append(q.Tenants, tenantOf(key))
-	}
 	if q.Order != nil {
 		q.Tenants = append(q.Tenants, orderTenant(q.Order.Key))
 	}
-	// The tenants are recorded first, so a concurrent submission either is seen by this lookup or asks the sender. Likewise, of two
-	// concurrent announcements to a witness, at least one is reported to the sender of the other.
 	m := s.members()
 	sender := s.find(q.From)
 	if sender != nil {
@@ -101,21 +114,24 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		sender.markSeen(q.Process)
 		sender.observe(q.Process, q.Retires)
 	}
-	resp, err := s.lookUp(r.Context(), key)
-	if err != nil {
-		resp = response{Unreadable: true, Busy: true}
-	} else if q.Summary != nil {
+	asWitness := m
+	if q.WitnessFor != m.digest {
+		asWitness = nil
+	}
+	resp := s.respondTo(r.Context(), q.key(), sender, asWitness)
+	for _, k := range q.Keys {
+		resp.Each = append(resp.Each, s.respondTo(r.Context(), k.key(), sender, asWitness))
+		resp.Unreadable = resp.Unreadable || resp.Each[len(resp.Each)-1].Unreadable
+	}
+	if q.Summary != nil && !resp.Unreadable {
 		resp.Summary = s.summary.since(*q.Summary)
 		resp.Summary.Members = m.digest
 		resp.Routes = s.RouteOwners.Report()
 		resp.Routes.Draining = s.Draining()
 	}
-	resp.Process = s.process()
+	resp.Process, resp.TakesGroups = s.process(), true
 	if q.Order != nil && s.Ordered != nil {
 		resp.Order = s.reportOrdered(r.Context(), q.Order)
-	}
-	if q.WitnessFor == m.digest {
-		resp.Report = m.report(tenantOf(key), sender, time.Now())
 	}
 	if p := m.byID[q.CopyOf]; p != nil {
 		resp.Copy = p.cloneTenants()
@@ -123,8 +139,26 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	httpjson.Write(w, http.StatusOK, resp) // the peer retries if the write fails
 }
 
+// respondTo serves the lookup of one key. sender is nil if it is unknown, and asWitness is the member list if it wants a report.
+func (s *Service) respondTo(ctx context.Context, key job.Key, sender *peer, asWitness *memberList) response {
+	// The tenant is recorded first, so a concurrent submission either is seen by this lookup or asks the sender. Likewise, of two
+	// concurrent announcements to a witness, at least one is reported to the sender of the other.
+	t := tenantOf(key)
+	if sender != nil && key.Name != "" {
+		sender.addTenants(t)
+	}
+	resp, err := s.lookUp(ctx, key, t)
+	if err != nil {
+		resp = response{Unreadable: true, Busy: true}
+	}
+	if asWitness != nil {
+		resp.Report = asWitness.report(t, sender, time.Now())
+	}
+	return resp
+}
+
 // lookUp reads the submissions in progress before the store, so it cannot miss a job that is stored meanwhile.
-func (s *Service) lookUp(ctx context.Context, key job.Key) (resp response, err error) {
+func (s *Service) lookUp(ctx context.Context, key job.Key, t tenant) (resp response, err error) {
 	hasUser, hasKey := s.submissions.has(key)
 	resp.Busy = hasKey || s.Held != nil && s.Held.HoldsKey(key)
 	holder, err := store.FindKey(ctx, s.Store, key)
@@ -139,7 +173,7 @@ func (s *Service) lookUp(ctx context.Context, key job.Key) (resp response, err e
 		resp.Job = &Found{ID: holder.ID, Status: found.State.Phase(), Payload: holder.Payload, Cancelled: found.State.Cancelled()}
 	case !errors.Is(err, store.ErrNotFound):
 		return resp, err
-	case !hasUser && key.Scope == job.ScopeUser:
+	case !hasUser && key.Scope == job.ScopeUser && !s.summary.lacks(t):
 		page, err := s.Store.List(ctx, store.Query{UserID: key.UserID, Limit: 1})
 		if err != nil {
 			return resp, err

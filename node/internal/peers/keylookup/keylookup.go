@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/internal/gather"
 	"github.com/aquifer-fleet/aquifer/internal/liveness"
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/ordering"
@@ -82,6 +83,8 @@ type Service struct {
 	submissions *submissions
 	summary     *summary
 	lookups     prometheus.Counter
+	groups      gather.Groups[groupKey, *question]
+	running     atomic.Pointer[context.Context] // see lifetime
 
 	mu     sync.Mutex // guards the fields below
 	list   *memberList
@@ -212,17 +215,14 @@ func (s *Service) ask(ctx context.Context, l lookup, peers []*peer) (got round) 
 }
 
 func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.Duration) round {
-	q := request{Scope: l.key.Scope, UserID: []byte(l.key.UserID), Name: []byte(l.key.Name), Order: l.order}
+	to := groupKey{peer: p, kind: liveness.Repeatable}
 	if slices.Contains(l.witnesses, p) {
-		q.WitnessFor = l.digest
+		to.witnessFor = l.digest
 	}
-	s.lookups.Inc()
-	kind := liveness.Repeatable
 	if !l.hasFallback && timeout > announceTimeout {
-		kind = liveness.Patient
+		to.kind = liveness.Patient
 	}
-	detached := liveness.WithKind(context.Background(), kind)
-	resp, o := s.post(detached, p, q, timeout) //nolint:contextcheck // neither cancelled nor traced with the submission
+	resp, o := s.await(to, l, timeout)
 	s.record(ctx, p, o, false)
 	switch {
 	case o.health == down:
@@ -285,7 +285,7 @@ func (s *Service) Announce(ctx context.Context, jobs []store.Handed) {
 	for _, p := range peers {
 		if p.worthInforming(time.Now()) {
 			sending.Go(func() {
-				_, o := s.post(context.WithoutCancel(ctx), p, request{Scope: job.ScopeShared, Tenants: tenants}, announceTimeout)
+				_, o := s.post(context.WithoutCancel(ctx), p, request{wireKey: noKey, Tenants: tenants}, announceTimeout)
 				s.record(ctx, p, o, false)
 				if o.health == responsive {
 					responses.Add(1)

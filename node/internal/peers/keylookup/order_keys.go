@@ -74,7 +74,7 @@ func (s *Service) FindOrdered(ctx context.Context, q OrderQuery) (found ordering
 
 // OrderChanges is the ordering.Feed of the members.
 func (s *Service) OrderChanges(ctx context.Context, from ordering.Cursor) (got ordering.Changes) {
-	body, _ := json.Marshal(request{Scope: job.ScopeShared, ChangesFrom: from.Next}) // every field can be encoded
+	body, _ := json.Marshal(request{wireKey: noKey, ChangesFrom: from.Next}) // every field can be encoded
 	if text, err := s.Peers.Post(ctx, from.Node, Path, body); err != nil || json.Unmarshal(text, &got) != nil {
 		return ordering.Changes{}
 	}

@@ -3,6 +3,7 @@ package keylookup
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
@@ -43,6 +44,8 @@ const (
 type peer struct {
 	id   string
 	wake chan struct{} // capacity 1; requests a probe
+	// takesGroups is that of the peer's latest response.
+	takesGroups atomic.Bool
 
 	mu sync.Mutex // guards the fields below
 	// tenants is a copy of the peer's summary. While it is nil, the peer can hold any tenant.

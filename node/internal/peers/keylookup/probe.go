@@ -12,7 +12,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/liveness"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
-	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 const (
@@ -29,6 +28,8 @@ const (
 func (s *Service) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
+	s.running.Store(&ctx)
+	defer s.running.Store(nil)
 	running.Go(func() { s.scan(ctx) })
 	watched := make(map[*peer]context.CancelFunc)
 	for range ctxtime.Rounds(ctx, retryInterval) {
@@ -90,7 +91,7 @@ func (s *Service) probe(ctx context.Context, p *peer) bool {
 		defer cancel()
 		borrowing.Go(func() { s.borrowCopy(untilResponse, p) })
 	}
-	resp, o := s.post(liveness.WithKind(ctx, liveness.Probe), p, request{Scope: job.ScopeShared, Summary: &at}, lookupTimeout)
+	resp, o := s.post(liveness.WithKind(ctx, liveness.Probe), p, request{wireKey: noKey, Summary: &at}, lookupTimeout)
 	if ctx.Err() != nil {
 		return false
 	}
@@ -109,7 +110,7 @@ func (s *Service) borrowCopy(ctx context.Context, of *peer) {
 	ctxtime.Sleep(ctx, announceTimeout)
 	for _, p := range s.members().peers {
 		if p != of && ctx.Err() == nil && !of.hasCopy() {
-			resp, _ := s.post(ctx, p, request{Scope: job.ScopeShared, CopyOf: of.id}, time.Second)
+			resp, _ := s.post(ctx, p, request{wireKey: noKey, CopyOf: of.id}, time.Second)
 			of.setBorrowed(resp.Copy)
 		}
 	}
@@ -145,6 +146,7 @@ func (s *Service) post(ctx context.Context, p *peer, q request, timeout time.Dur
 			return response{}, outcome{health: silent, err: errUnreadable}
 		case err == nil:
 			p.observe(resp.Process, false)
+			p.takesGroups.Store(resp.TakesGroups)
 			return resp, outcome{health: responsive}
 		case errors.Is(err, liveness.ErrSilent):
 			return response{}, outcome{health: silent, err: err}

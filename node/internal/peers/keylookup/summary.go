@@ -84,6 +84,13 @@ func (s *summary) add(t tenant) (unannounced bool) {
 	return true
 }
 
+// lacks reports whether the node certainly has no job of a tenant.
+func (s *summary) lacks(t tenant) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.generation != 0 && !s.tenants.has(t)
+}
+
 func (s *summary) logAdded(t tenant) {
 	switch {
 	case s.generation == 0:

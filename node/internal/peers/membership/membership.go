@@ -121,7 +121,7 @@ func New(cfg Config) (*Cluster, error) {
 	maxWaiting, maxWaitingBytes := waitingLimits(cfg.MemoryLimit)
 	c.forwarder = cluster.NewForwarder(cluster.ForwarderConfig{
 		MaxWaiting: maxWaiting, MaxWaitingBytes: maxWaitingBytes,
-		Owners: c.owners, Transport: c.transport(), Unsent: outbound.Unsent, Seal: c.signer,
+		Owners: c.owners, Transport: c.bundlingTransport(), Unsent: outbound.Unsent, Seal: c.signer, TransportSigns: true,
 		AnswerTimeout: responseTimeout(cfg.DirectTimeout), Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
 	return c, nil

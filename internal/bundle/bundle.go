@@ -1,0 +1,37 @@
+// Package bundle lets concurrent short requests to one member share an HTTP request. Sending and receiving a request costs a node
+// almost as much as running a job, so a busy cluster would otherwise spend its extra nodes on talking to each other.
+//
+// A bundle changes only how requests travel. Each keeps its own headers, context and response, and its usual handler serves it.
+// Nothing waits for a timer or for an earlier request: a bundle holds the requests that were ready to run at the same moment, and
+// the member sends each response as soon as it has it.
+package bundle
+
+import (
+	"net/http"
+	"strings"
+)
+
+// Path is where a member receives bundles. A release that lacks it responds with 404.
+const Path = "/internal/bundle"
+
+const (
+	// maxBodyBytes keeps a full bundle within the 1 MiB that every member accepts from a peer.
+	maxBodyBytes = 8 << 10
+	// maxResponseBytes limits the response to a GET, which a bundle holds in memory. The sender fetches a larger one alone.
+	maxResponseBytes = 96 << 10
+)
+
+// carries reports whether a bundle may hold a request. It must be a submission, a key lookup or a status poll, whose response is
+// short and comes at once.
+func carries(method, path string) bool {
+	if method == http.MethodGet {
+		id, aboutJob := strings.CutPrefix(path, "/jobs/")
+		return aboutJob && !strings.Contains(id, "/") || path == "/results"
+	}
+	switch path {
+	case "/jobs", "/internal/jobs/batch", "/internal/jobs/delayed", "/internal/headers/jobs", "/internal/headers/jobs/ordered",
+		"/internal/cluster/keys":
+		return method == http.MethodPost
+	}
+	return false
+}
