@@ -35,6 +35,7 @@ func Serve(w http.ResponseWriter, r *http.Request, next http.Handler, log *slog.
 	served := make(chan *response, len(requests))
 	for i, request := range requests {
 		go func() {
+			growStack(i)
 			resp := &response{position: i, header: make(http.Header, 16), limited: request.Method == http.MethodGet}
 			resp.serve(next, request, log)
 			served <- resp
@@ -66,6 +67,15 @@ func Serve(w http.ResponseWriter, r *http.Request, next http.Handler, log *slog.
 		w.Header().Set("Content-Length", strconv.Itoa(len(frames))) // has no effect after an earlier write
 		_ = out.Write(frames)
 	}
+}
+
+// growStack gives a new goroutine the stack that a submission needs. Growing it step by step inside the handler would copy it several
+// times. The parameter and the result keep the compiler from dropping the array.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [10 << 10]byte
+	return frame[i]
 }
 
 func readRequests(w http.ResponseWriter, r *http.Request) (requests []*http.Request, _ error) {

@@ -38,7 +38,9 @@ type testNode struct {
 	blocked    atomic.Bool  // connections to the node time out, and it counts as silent
 	noSockets  atomic.Bool  // the node's own requests fail for lack of a file descriptor
 	old        atomic.Bool  // the node behaves like a release without summaries
-	lookups    atomic.Int64 // requests for a key that the node has received
+	noGroups   atomic.Bool  // the node behaves like a release without groups of lookups
+	lookups    atomic.Int64 // requests for one key or a group that the node has received
+	cancelled  atomic.Int64 // requests to the node that their sender has given up, which closes a connection
 
 	firstOrdered atomic.Pointer[ordering.Position]
 
@@ -122,6 +124,7 @@ func (n *testNode) Post(ctx context.Context, id, path string, body []byte) ([]by
 	deadline, _ := ctx.Deadline()
 	delay, limit := time.Duration(to.delay.Load()), time.Until(deadline)-time.Microsecond // like a connection, it times out before ctx
 	if ctxtime.Sleep(ctx, min(delay, limit)); delay >= limit || ctx.Err() != nil {
+		to.cancelled.Add(1)
 		return nil, context.DeadlineExceeded
 	}
 	s := to.service.Load()
@@ -132,15 +135,21 @@ func (n *testNode) Post(ctx context.Context, id, path string, body []byte) ([]by
 	if err := json.Unmarshal(body, &q); err != nil {
 		return nil, err
 	}
-	if len(q.Name) > 0 {
+	if len(q.Name) > 0 || len(q.Keys) > 0 {
 		to.lookups.Add(1)
 	}
 	if to.old.Load() {
 		q.Summary, q.Tenants = nil, nil
-		body, _ = json.Marshal(q)
 	}
+	if to.noGroups.Load() {
+		q.Keys = nil
+	}
+	body, _ = json.Marshal(q)
 	w := httptest.NewRecorder()
 	s.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, path, bytes.NewReader(body)))
+	if to.noGroups.Load() {
+		return bytes.ReplaceAll(w.Body.Bytes(), []byte(`"takes_groups"`), []byte(`"unknown"`)), nil
+	}
 	return w.Body.Bytes(), nil
 }
 

@@ -2,6 +2,7 @@ package keylookup
 
 import (
 	"context"
+	"runtime"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/liveness"
@@ -31,23 +32,63 @@ type question struct {
 // await sends a lookup, and waits for its response until the timeout. The request itself goes on, because ending it would close its
 // connection. An overloaded cluster would then spend its time on new connections.
 func (s *Service) await(to groupKey, l lookup, timeout time.Duration) (response, outcome) {
+	s.lookups.Inc()
 	expiry := time.NewTimer(timeout)
 	defer expiry.Stop()
 	q := &question{key: l.key, order: l.order, done: make(chan struct{})}
 	if l.order != nil || !to.peer.takesGroups.Load() {
 		go s.sendAlone(to, q)
-	} else if group := s.groups.Join(to, q); group != nil {
-		go s.sendGroup(to, group)
+	} else {
+		s.join(to, q)
 	}
-	select {
-	case <-q.done:
-		return q.response, q.outcome
-	case <-expiry.C:
+	for waits := 1; ; waits++ {
+		select {
+		case <-q.done:
+			return q.response, q.outcome
+		case due := <-expiry.C:
+			if timeout > announceTimeout {
+				return response{}, outcome{health: silent, err: context.DeadlineExceeded}
+			}
+			if waits == maxWaits || !s.isOverloaded(due) {
+				return response{}, outcome{health: slow, err: context.DeadlineExceeded}
+			}
+			expiry.Reset(timeout)
+		}
 	}
-	if timeout <= announceTimeout {
-		return response{}, outcome{health: slow, err: context.DeadlineExceeded}
+}
+
+const (
+	// maxWaits is how often an overloaded node waits announceTimeout. The delay is probably its own, and a witness that counts as slow
+	// would make it ask every peer about each new tenant.
+	maxWaits = 6
+	// overloadDelay is how long work waits for a core on an overloaded node.
+	overloadDelay = 5 * time.Millisecond
+)
+
+// isOverloaded reports whether work that was due at the given time has had to wait for a core.
+func isOverloaded(due time.Time) bool {
+	runtime.Gosched() // a timer skips the run queue
+	return time.Since(due) > overloadDelay
+}
+
+// maxGroupDelay is how long lookups wait for the response to the peer's previous group.
+const maxGroupDelay = 50 * time.Millisecond
+
+// join sends a lookup in a group. The lookups that arrive while one group is under way form the next.
+func (s *Service) join(to groupKey, q *question) {
+	if previous := to.peer.lastGroup.Load(); previous != nil {
+		<-*previous
 	}
-	return response{}, outcome{health: silent, err: context.DeadlineExceeded}
+	group := s.groups.Join(to, q)
+	if group == nil {
+		return
+	}
+	underWay, release := context.WithTimeout(context.Background(), maxGroupDelay)
+	to.peer.lastGroup.Store(new(underWay.Done()))
+	go func() {
+		defer release()
+		s.sendGroup(to, group)
+	}()
 }
 
 func (s *Service) sendAlone(to groupKey, q *question) {
@@ -81,7 +122,6 @@ func (s *Service) sendGroup(to groupKey, group []*question) {
 
 // send posts a lookup. It is neither cancelled nor traced with a submission.
 func (s *Service) send(to groupKey, q request) (response, outcome) {
-	s.lookups.Inc()
 	q.WitnessFor = to.witnessFor
 	return s.post(liveness.WithKind(s.lifetime(), to.kind), to.peer, q, lookupTimeout)
 }

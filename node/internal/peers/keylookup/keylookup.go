@@ -79,12 +79,13 @@ type Config struct {
 // Service sends a node's lookups and serves those of its peers at Path. It is safe for concurrent use.
 type Service struct {
 	Config
-	started     int64 // in Unix ms; identifies the process
-	submissions *submissions
-	summary     *summary
-	lookups     prometheus.Counter
-	groups      gather.Groups[groupKey, *question]
-	running     atomic.Pointer[context.Context] // see lifetime
+	started      int64 // in Unix ms; identifies the process
+	submissions  *submissions
+	summary      *summary
+	lookups      prometheus.Counter
+	groups       gather.Groups[groupKey, *question]
+	running      atomic.Pointer[context.Context] // see lifetime
+	isOverloaded func(due time.Time) bool        // a test replaces it, because nothing is late in virtual time
 
 	mu     sync.Mutex // guards the fields below
 	list   *memberList
@@ -95,7 +96,7 @@ type Service struct {
 func New(c Config) *Service {
 	return &Service{
 		Config: c, started: time.Now().UnixMilli(), submissions: newSubmissions(), summary: newSummary(), list: new(memberList),
-		former: make(map[string]*peer),
+		former: make(map[string]*peer), isOverloaded: isOverloaded,
 		lookups: promauto.With(c.Registerer).NewCounter(prometheus.CounterOpts{
 			Name: "aquifer_cluster_key_lookups_total", Help: "Requests to other nodes for the job of an idempotency key.",
 		}),

@@ -46,6 +46,8 @@ type peer struct {
 	wake chan struct{} // capacity 1; requests a probe
 	// takesGroups is that of the peer's latest response.
 	takesGroups atomic.Bool
+	// lastGroup is closed when the next group of lookups may be sent.
+	lastGroup atomic.Pointer[<-chan struct{}]
 
 	mu sync.Mutex // guards the fields below
 	// tenants is a copy of the peer's summary. While it is nil, the peer can hold any tenant.
