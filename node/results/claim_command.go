@@ -23,7 +23,7 @@ type claimCommand struct {
 }
 
 func (r *Region) newClaim(key job.Key, id job.ID, attempt time.Duration, careful bool) claimCommand {
-	mine := marshal(entry{Claim: id.String(), Instance: r.cfg.Instance, RecordedAt: time.Now().UnixMilli(), Source: source, User: userOf(key)})
+	mine := marshal(entry{Claim: id.String(), Instance: r.cfg.Instance, User: userOf(key)})
 	c := claimCommand{key: r.key(key), value: mine, ttl: attempt + claimTTL}
 	if careful && !r.cfg.Clustered && r.marker.written.Load() { // without peers, nothing else covers the time until Lost notices a loss
 		c.marker = r.marker.name

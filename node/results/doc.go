@@ -11,7 +11,7 @@
 // A node does not need Valkey to accept or run a job. If Valkey does not respond in time, Region.Claim grants the claim and
 // counts the failure, so a key that is sent to two nodes may run twice. Region.ClaimOrFail prevents that during a short outage.
 //
-// Every command and script uses one key, which it declares. All are therefore safe while a Valkey Cluster moves slots.
+// Every script declares its keys, and in a Valkey Cluster each call has only one. All are therefore safe while slots move.
 //
 // A nil *Region stores nothing and grants every claim.
 package results

@@ -63,6 +63,7 @@ type Region struct {
 	// keep large writes from delaying small lookups.
 	foreground, background *link.Link
 	abandon                *valkey.Lua
+	promoter               promoter
 	waiting                *backlog
 	needsResync            atomic.Bool // a record was dropped and Lost has not reported it yet
 	needsConnect           atomic.Bool // a check has failed, so the foreground connection may be lost too

@@ -2,6 +2,7 @@ package results
 
 import (
 	"context"
+	"encoding/hex"
 	"iter"
 	"strconv"
 	"time"
@@ -41,6 +42,8 @@ type record struct {
 	// stored is the ID of an unfinished job. If it is set, the entry is written only over this node's claim or to a free key.
 	// Otherwise the entry is written unconditionally.
 	stored string
+	// promotion is the job's argument of promoteScript. It is set with stored if the key probably holds the job's claim.
+	promotion string
 	// resynced is the ID of a finished job that is being resynced. If it is set, the result does not replace an existing result of
 	// that job, which may be more complete. Otherwise the result is written unconditionally.
 	resynced job.ID
@@ -50,7 +53,7 @@ type record struct {
 
 // weight returns the record's charge against the buffer's budgets.
 func (r record) weight() weight {
-	w := weight{claims: len(r.key) + len(r.entry), results: len(r.resultKey) + len(r.result)}
+	w := weight{claims: len(r.key) + len(r.entry) + len(r.promotion), results: len(r.resultKey) + len(r.result)}
 	if r.key == "" {
 		w.results += overhead
 	} else {
@@ -68,6 +71,8 @@ func (r record) size() int {
 // dropped, and Lost reports that later.
 func (r *Region) Stored(j *job.Job) {
 	if rec, ok := r.storedRecord(j); ok {
+		payload := j.Request.Payload()
+		rec.promotion = rec.stored + " " + hex.EncodeToString(payload[:]) + " " + strconv.FormatInt(rec.ttl.Milliseconds(), 10)
 		r.write(rec)
 	}
 }
@@ -231,7 +236,7 @@ func (r *Region) record(ctx context.Context, list []record) error {
 		if err := firstError(c.DoMulti(ctx, resultsOf(c, list)...)); err != nil {
 			return struct{}{}, err
 		}
-		return struct{}{}, firstError(c.DoMulti(ctx, r.entriesOf(c, list)...))
+		return struct{}{}, r.writeEntries(ctx, c, list)
 	})
 	return err
 }
