@@ -38,6 +38,7 @@ func (r *Replicator) CopyEarly(ctx context.Context, s *job.Snapshot, claim early
 	return &earlycopy.Copy{Claimed: claimed, Duplicate: !c.duplicate.IsZero(), Delete: func() {
 		in.takeEarly(id).unlock()
 		r.markChanged(id)
+		r.awaitDeletion(ctx, c)
 	}}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 func TestMain(m *testing.M) { valkeytest.Main(m) }
@@ -158,6 +159,8 @@ type member struct {
 	stop  func()
 	log   logBuffer
 
+	openStore func(context.Context, node.StoreOptions) (store.Store, error) // nil for the built-in store
+
 	address string // of its API
 }
 
@@ -208,7 +211,8 @@ func (m *member) build(env ...string) *node.Node {
 	for _, d := range []*node.Target{&cfg.Targets.Default, &cfg.Webhooks.Default} {
 		d.RPS, d.MaxConcurrent = 10000, 10
 	}
-	n, err := node.New(cfg, node.Deps{Dial: m.w.dial, Logger: slog.New(slog.NewTextHandler(io.MultiWriter(t.Output(), &m.log), nil)).With("node", m.id)})
+	logger := slog.New(slog.NewTextHandler(io.MultiWriter(t.Output(), &m.log), nil)).With("node", m.id)
+	n, err := node.New(cfg, node.Deps{Dial: m.w.dial, Logger: logger, OpenStore: m.openStore})
 	if err != nil {
 		t.Fatal(err)
 	}

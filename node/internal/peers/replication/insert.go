@@ -69,7 +69,7 @@ func (*Replicator) DemandCopy(ctx context.Context) context.Context {
 // the client demands a copy, or if a job outside the local store could have the idempotency key.
 func (r *Replicator) insert(
 	ctx context.Context, h store.Handed, d store.Durability, local func(store.Durability) (store.Inserted, error),
-) (store.Inserted, error) {
+) (got store.Inserted, err error) {
 	j, demanded := h.Job, d == store.Replicated || ctx.Value(demandKey{}) != nil
 	switch size := len(j.Request.Body); {
 	case demanded && size > maxBodyBytes:
@@ -82,12 +82,15 @@ func (r *Replicator) insert(
 	c := r.inserter.takeEarly(j.ID)
 	if c == nil {
 		var holder *store.Holder
-		var err error
 		if c, holder, err = r.beginInsert(ctx, h, demanded, nil); c == nil {
 			return store.Inserted{Holder: holder}, err
 		}
 	}
-	defer c.unlock()
+	defer func() {
+		if c.unlock(); err != nil {
+			r.awaitDeletion(ctx, c)
+		}
+	}()
 	if c.decides {
 		c.done.Wait()
 		if !c.duplicate.IsZero() {
@@ -98,7 +101,7 @@ func (r *Replicator) insert(
 			return store.Inserted{}, r.notReplicated(c.refused)
 		}
 	}
-	got, err := local(d)
+	got, err = local(d)
 	switch c.done.Wait(); {
 	case err != nil || got.Holder != nil:
 		r.markChanged(j.ID)
@@ -109,6 +112,16 @@ func (r *Replicator) insert(
 		err = r.Ready() // a superseded process never runs the job
 	}
 	return got, err
+}
+
+// awaitDeletion waits until the updater has deleted the copy of a job that was not stored. The caller then releases the job's claim.
+// In the other order, a repeat that waits for that claim would find the copy, and be reported as the duplicate of a job that never runs.
+func (r *Replicator) awaitDeletion(ctx context.Context, c *newCopy) {
+	if c.outcome == outcomeOK {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+		defer cancel()
+		_ = r.copyChanged(ctx) // after an error, the job stays marked
+	}
 }
 
 // beginInsert locks a job's idempotency key and queues its copy. claim is an argument of writeScript, and may be nil. The copy is nil

@@ -1,0 +1,92 @@
+package replication_test
+
+import (
+	"context"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/pebblestore"
+)
+
+// failingStore sends each new job on begun, and fails its insert with the next error from fail.
+type failingStore struct {
+	*pebblestore.Store
+	begun chan *job.Job
+	fail  chan error
+}
+
+func (s *failingStore) Insert(_ context.Context, j *job.Job, _ store.Durability) (store.Inserted, error) {
+	s.begun <- j
+	return store.Inserted{}, <-s.fail
+}
+
+func (s *failingStore) InsertBegun(ctx context.Context, j *job.Job, _ time.Time, d store.Durability) (store.Inserted, error) {
+	return s.Insert(ctx, j, d)
+}
+
+// beginFailingInsert starts a node, and returns once it has written a job's claim and copy. The function ends the job's insert.
+func (w *world) beginFailingInsert(s client.Submission) (_ *member, _ *job.Job, fail func(error)) {
+	m, failing := w.member("a", sharedKeys), &failingStore{begun: make(chan *job.Job), fail: make(chan error)}
+	m.openStore = func(ctx context.Context, o node.StoreOptions) (_ store.Store, err error) {
+		failing.Store, err = pebblestore.Open(ctx, pebblestore.Options{Dir: o.Path})
+		return failing, err
+	}
+	m.run()
+	w.t.Cleanup(func() { m.stop() })
+	m.awaitState("ok")
+	rejected := make(chan error)
+	go func() { _, err := m.Submit(w.t.Context(), s); rejected <- err }()
+	return m, <-failing.begun, func(err error) {
+		if failing.fail <- err; <-rejected == nil {
+			w.t.Error("a job that was not stored is acknowledged")
+		}
+	}
+}
+
+func TestRepeatIsNoDuplicateOfAFailedInsert(t *testing.T) {
+	for _, group := range []string{"default", "other"} {
+		t.Run(group, func(t *testing.T) {
+			w := newWorld(t)
+			s, b := w.job("ada", "k"), w.start("b", sharedKeys, "AQUIFER_REPLICATION_GROUP="+group, "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS=2000")
+			_, first, fail := w.beginFailingInsert(s)
+			if got, err := b.Submit(t.Context(), s); err == nil {
+				t.Errorf("during the insert, a repeat gets %+v", got)
+			}
+			fail(store.ErrFull)
+			if w.field(first.ID.String(), "holder") != "" {
+				t.Error("the copy has outlived the claim")
+			}
+			if got, err := b.Submit(t.Context(), s); err != nil || got.Duplicate {
+				t.Errorf("after the insert, a repeat gets %+v, %v", got, err)
+			}
+			w.awaitWebhooks(1)
+			w.checkSentOnce(1)
+		})
+	}
+}
+
+func TestCrashBeforeTheInsertRunsTheJobOnce(t *testing.T) {
+	w := newWorld(t)
+	s, b := w.job("ada", "k"), w.start("b", sharedKeys, "AQUIFER_REPLICATION_GROUP=other", "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS=2000")
+	a, first, fail := w.beginFailingInsert(s)
+	a.cable.cut() // neither Valkey nor the disk sees a write after this moment
+	disk := t.TempDir()
+	if err := os.CopyFS(disk, os.DirFS(a.dir)); err != nil {
+		t.Error(err)
+	}
+	fail(store.ErrClosed)
+	a.die()
+	if got, err := b.Submit(t.Context(), s); err == nil {
+		t.Errorf("while the node is down, a repeat gets %+v", got)
+	}
+	a.dir, a.openStore = disk, nil
+	a.run()
+	w.awaitWebhooks(1)
+	w.until("the repeat is a duplicate", func() bool { got, _ := b.Submit(t.Context(), s); return got.JobID == first.ID.String() })
+	w.checkSentOnce(1)
+}
