@@ -13,9 +13,10 @@ import (
 const source = "aquifer"
 
 // entry is the JSON value stored for an idempotency key. Every node treats an entry without a job ID as a miss.
+// promoteScript relies on the order of the fields.
 type entry struct {
 	JobID string `json:"job_id,omitempty"`
-	// Claim is the ID of a job that is about to be stored. JobID is empty while Claim is set. promoteScript expects either one first.
+	// Claim is the ID of a job that is about to be stored. JobID is empty while Claim is set.
 	Claim      string     `json:"claim,omitempty"`
 	Instance   string     `json:"instance,omitempty"` // Config.Instance of the node that made the claim
 	Status     job.Status `json:"status,omitempty"`

@@ -15,17 +15,20 @@ import (
 
 // promoteScript turns claims into the entries of their jobs. Most of an entry is in its claim already, so a job costs a fifth of the
 // bytes of confirmScript. It returns the number of keys that hold neither the job's claim nor its entry, and so need confirmScript.
-// KEYS: entries. ARGV: the time in Unix ms, and for each key the job id, the payload hash and the TTL in ms, separated by spaces.
+// KEYS: entries. ARGV: the time in Unix ms, and for each key the job id and the payload hash in 32 digits each, followed by the TTL in ms.
+//
+// It cuts at fixed positions, because patterns or cjson would add a third to its CPU time. A claim ends with its user, if it has one.
 const promoteScript = `
-local missed = 0
+local missed, sub = 0, string.sub
+local queued = '","status":"queued","recorded_at":' .. ARGV[1] .. ',"source":"` + source + `"'
 for i, text in ipairs(redis.call('MGET', unpack(KEYS))) do
-  local id, payload, ttl = string.match(ARGV[i + 1], '(%x+) (%x+) (%d+)')
-  local field, holder = string.match(text or '', '^{"([%a_]+)":"(%x+)"')
-  if field == 'claim' and holder == id then
-    local user = string.match(text, ',"user":"%x+"') or ''
-    redis.call('SET', KEYS[i], '{"job_id":"' .. id .. '","status":"queued","recorded_at":' .. ARGV[1] ..
-      ',"source":"` + source + `"' .. user .. ',"payload":"' .. payload .. '"}', 'PX', ttl)
-  elseif holder ~= id then
+  local arg = ARGV[i + 1]
+  local id = sub(arg, 1, 32)
+  if text and sub(text, 1, 42) == '{"claim":"' .. id then
+    local at = string.find(text, ',"user":"', 43, true)
+    local user = at and sub(text, at, -2) or ''
+    redis.call('SET', KEYS[i], '{"job_id":"' .. id .. queued .. user .. ',"payload":"' .. sub(arg, 33, 64) .. '"}', 'PX', sub(arg, 65))
+  elseif not text or sub(text, 1, 43) ~= '{"job_id":"' .. id then
     missed = missed + 1
   end
 end

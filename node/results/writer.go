@@ -72,7 +72,7 @@ func (r record) size() int {
 func (r *Region) Stored(j *job.Job) {
 	if rec, ok := r.storedRecord(j); ok {
 		payload := j.Request.Payload()
-		rec.promotion = rec.stored + " " + hex.EncodeToString(payload[:]) + " " + strconv.FormatInt(rec.ttl.Milliseconds(), 10)
+		rec.promotion = rec.stored + hex.EncodeToString(payload[:]) + strconv.FormatInt(rec.ttl.Milliseconds(), 10)
 		r.write(rec)
 	}
 }

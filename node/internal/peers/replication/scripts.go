@@ -164,6 +164,14 @@ local function inInbox(id) return anyInbox and call('ZSCORE', inbox(me), id) end
 local toHold, toIndex = {}, {}
 local function push(list, a, b) list[#list + 1], list[#list + 2] = a, b end
 
+-- One MGET reads the jobs that have the batch's new keys, and another those that have the keys of its finished jobs.
+local newKeys, jobWith, endedKeys, endedJobs = {}, {}, {}, {}
+local function getAll(names) return #names > 0 and call('MGET', unpack(names)) or {} end
+for i = 8, #ARGV, 9 do
+  if ARGV[i] == 'claim' and ARGV[i + 4] ~= '' then newKeys[#newKeys + 1] = index(ARGV[i + 4]) end
+end
+for i, id in ipairs(getAll(newKeys)) do jobWith[newKeys[i]] = id end
+
 local function setOrder(id, order, keep)
   if order == '' then return end
   if keep ~= '0' then return call('ZREM', ordered(order), id) end
@@ -180,7 +188,8 @@ local function claimKey(name, value, ttl, marker)
 end
 
 local function insert(op, id, moves, keep, key, job, state, claim, order)
-  local other = op == 'claim' and key ~= '' and call('GET', index(key))
+  local indexName = index(key)
+  local other = jobWith[indexName] -- false if the key is free, and nil if it was not read
   if other and other ~= id then
     local holder = call('HGET', copy(other), 'holder')
     if holder and (holder ~= me or inInbox(other)) then return other end
@@ -188,11 +197,11 @@ local function insert(op, id, moves, keep, key, job, state, claim, order)
   if full then return FULL end
   local claimed = claim == '' and OK or claimKey(unpack(cjson.decode(claim)))
   if claimed ~= OK then return claimed end
-  if call('EXISTS', copy(id)) == 1 then return OK end
+  if other ~= false and call('EXISTS', copy(id)) == 1 then return OK end
   call('HSET', copy(id), 'holder', me, 'moves', moves, 'finished', '0', 'key', key, 'cipher', cipher, 'job', job, 'state', state)
   setOrder(id, order, keep)
   push(toHold, '0', id)
-  if key ~= '' then push(toIndex, index(key), id) end
+  if key ~= '' then push(toIndex, indexName, id) end
   return OK
 end
 
@@ -229,7 +238,8 @@ local function update(op, id, moves, keep, key, job, state, payload, order)
   if foreign and not wasFinished then markTaken(holder, id, wins and math.max(version, oldVersion + 2) or moves) end
   -- A job that finishes keeps its own version, which a redelivery from any node that has it must match.
   if version < oldVersion and (wasFinished or not finished) then moves = old[2] end
-  call('HSET', name, 'holder', me, 'moves', moves, 'finished', finished and '1' or keep, 'state', state)
+  if holder ~= me or moves ~= old[2] then call('HSET', name, 'holder', me, 'moves', moves) end
+  call('HSET', name, 'finished', finished and '1' or keep, 'state', state)
   setOrder(id, order, keep)
   key = old[5] or key
   if op == 'put' then
@@ -238,10 +248,14 @@ local function update(op, id, moves, keep, key, job, state, payload, order)
     if key ~= '' then call('SET', index(key), id, 'NX') end
   end
   if payload == '' and old[6] then call('HDEL', name, 'payload', 'large') end
-  push(toHold, finished and string.format('%d', now + keep) or '0', id)
+  local listed = op == 'set' and holder == me and not anyInbox and not finished and not wasFinished
+  if not listed then push(toHold, finished and string.format('%d', now + keep) or '0', id) end
   if finished then
     call('PEXPIRE', name, keep)
-    if ownsKey(id, key) then call('PEXPIRE', index(key), keep) end
+    if key ~= '' then
+      endedKeys[#endedKeys + 1] = index(key)
+      push(endedJobs, id, keep)
+    end
   elseif wasFinished then
     call('PERSIST', name)
     if ownsKey(id, key) then call('PERSIST', index(key)) end
@@ -262,6 +276,9 @@ local ops, outcomes = {add = insert, claim = insert, set = update, put = update,
 for i = 8, #ARGV, 9 do outcomes[#outcomes + 1] = ops[ARGV[i]](unpack(ARGV, i, i + 8)) end
 if #toHold > 0 then call('ZADD', bequest and inbox(me) or held(me), unpack(toHold)) end
 if #toIndex > 0 then call('MSET', unpack(toIndex)) end
+for i, id in ipairs(getAll(endedKeys)) do
+  if id == endedJobs[2 * i - 1] then call('PEXPIRE', endedKeys[i], endedJobs[2 * i]) end
+end
 return outcomes
 `
 
