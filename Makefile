@@ -223,6 +223,8 @@ fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 
 BENCH_SHORT = $(if $(LONG),,--rounds 3 --duration 2s)
 BENCH_WS    = $(if $(LONG),,--rounds 1 --duration 2s --idle-for 5s)
+FLEET_LONG  = --only cost,replicated,single,overload,gossip,valkey
+FLEET_SHORT = --only cost,gossip --requests 900 --rounds 1 --users 100 --nodes 12 --idle 3s
 BENCH_ROUTE = PATH="$$PATH:/usr/sbin" bin/aquifer-bench route --peer haproxy $(BENCH_SHORT)
 
 $(RELEASED_NODE):
@@ -253,7 +255,7 @@ bench: build $(RELEASED_NODE) ## Run the Go benchmarks, then check CPU time agai
 	.ci/bench-peers bin/aquifer-bench cache --old $(RELEASED_NODE) --peer haproxy,sglang-router-tuned $(if $(LONG),,--load 20 --servers 2 --cache 200000 --span 5m --speed 20)
 	bin/aquifer-bench ws $(BENCH_WS)
 	.ci/bench-peers bin/aquifer-bench ws --peer centrifugo --stores valkey $(BENCH_WS)
-	bin/aquifer-bench fleet $(if $(LONG),,--only cost,gossip --requests 900 --rounds 1 --users 100 --nodes 12 --idle 3s)
+	bin/aquifer-bench fleet --old $(RELEASED_NODE) $(if $(LONG),$(FLEET_LONG),$(FLEET_SHORT))
 
 bench-overload: build ## Overload a simulated service directly, behind HAProxy and behind a node, and draw the README's chart into ./bin.
 	.ci/haproxy

@@ -34,6 +34,16 @@ func (t tokens) put() {
 	chans.Notify(t)
 }
 
+// reset leaves n tokens. No job may be in flight.
+func (t tokens) reset(n int) {
+	for len(t) > n {
+		<-t
+	}
+	for range n - len(t) {
+		t.put()
+	}
+}
+
 // closedLoop sends a job whenever a token is free. A job's token is returned when its webhook arrives. With nil tokens, every
 // connection sends jobs back to back.
 type closedLoop struct {

@@ -5,18 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
 )
 
-// fleetCmd measures how the cost of a request, and of doing nothing, depends on the size of a cluster.
+// fleetCmd measures how much work a cluster does, and what it costs while idle.
 type fleetCmd struct {
 	nodeOptions
-	Only     []string      `help:"Parts to run: ${enum}." enum:"cost,replicated,gossip,valkey" default:"cost,replicated,gossip,valkey"`
+	Old      string        `help:"An older aquifer binary to measure too, except in a large cluster." type:"existingfile"`
+	Only     []string      `help:"Parts to run: ${enum}." enum:"cost,replicated,single,overload,gossip,valkey" default:"cost,replicated"`
 	Requests int           `help:"Jobs or calls that each cluster gets in a round." default:"2000"`
 	Rounds   int           `help:"Rounds of each workload." default:"3"`
-	C        int           `short:"c" help:"Jobs or calls in flight, in all clusters together." default:"256"`
+	C        int           `short:"c" help:"Jobs in flight, over a quarter as many connections. A saturated cluster gets them for each node." default:"256"`
 	Users    int           `help:"Number of users, used round-robin." default:"288"`
 	Nodes    int           `help:"Size of the large cluster." default:"50"`
 	Idle     time.Duration `help:"How long the idle large cluster is measured." default:"10s"`
@@ -25,9 +27,12 @@ type fleetCmd struct {
 
 // Help returns the command's detailed help.
 func (fleetCmd) Help() string {
-	return `cost and replicated run clusters of 1, 3 and 9 nodes at the same time, with clients that alternate
-between them, and report the summed CPU time of each job and call. Three separate clusters of 3 nodes
-show what nine processes cost on this machine without a larger cluster.
+	return `cost saturates clusters of 1, 3 and 6 nodes in turn, and derives their capacity in lone nodes from
+the CPU time of a job or a call. replicated does the same for 3 nodes with replication and shared
+idempotency. The nodes share one core, for which these parts need taskset.
+
+single times one client's submissions, without Valkey, with a near one and with one 80 ms away.
+overload offers 6 nodes twice their capacity, and reports how much of it they still finish.
 
 gossip and valkey each start one large cluster with that membership. They report its idle cost, how
 soon all nodes notice a join and a kill, and the requests between nodes that a client's request causes.
@@ -43,23 +48,35 @@ func (c *fleetCmd) Validate() error {
 	return nil
 }
 
-// fleetReport is the result of the fleet command.
-type fleetReport struct {
-	Machine machine        `json:"machine"`
-	Costs   []fleetCost    `json:"costs,omitempty"`
-	Large   []largeCluster `json:"large_clusters,omitempty"`
+// fleetBuild is a binary under test.
+type fleetBuild struct{ name, path string }
+
+func (c *fleetCmd) builds() []fleetBuild {
+	if c.Old == "" {
+		return []fleetBuild{{nodeName, c.Node}}
+	}
+	return []fleetBuild{{nodeName, c.Node}, {contenderOld, c.Old}}
 }
 
-// Run measures and reports. If a part fails, the report has the figures up to the failure.
+// fleetReport is the result of the fleet command.
+type fleetReport struct {
+	Machine  machine             `json:"machine"`
+	Costs    []fleetCost         `json:"costs,omitempty"`
+	Single   []singleClient      `json:"single_client,omitempty"`
+	Overload []overloadedCluster `json:"overload,omitempty"`
+	Large    []largeCluster      `json:"large_clusters,omitempty"`
+}
+
+// Run measures and reports. If a part fails, the report still has the figures of the others.
 func (c *fleetCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
 	report := fleetReport{Machine: thisMachine()}
 	for _, part := range c.Only {
-		err = c.withFleetRig(ctx, s.Err, func(ctx context.Context, r *fleetRig) error { return r.measure(ctx, part, &report) })
-		if err != nil {
-			err = fmt.Errorf("%s: %w", part, err)
-			break
+		failure := c.withFleetRig(ctx, s.Err, func(ctx context.Context, r *fleetRig) error { return r.measure(ctx, part, &report) })
+		if failure != nil && ctx.Err() == nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", part, failure))
 		}
 	}
+	err = errors.Join(err, ctx.Err())
 	if c.JSON {
 		return errors.Join(err, writeIndented(s.Out, report))
 	}
@@ -77,6 +94,8 @@ type fleetRig struct {
 	watchdog *time.Timer
 	// nextUser is the number of the first user who has had no job.
 	nextUser int
+	// dials counts the connections that the clients have opened.
+	dials atomic.Int64
 }
 
 const (
@@ -98,7 +117,7 @@ func (c *fleetCmd) withFleetRig(ctx context.Context, log io.Writer, use func(con
 			return err
 		}
 		r := &fleetRig{fleetCmd: c, servers: servers, log: log, routeTo: target.Addr, watchdog: watchdog, nextUser: c.Users}
-		r.run, err = newRun(servers.Dir, workload{C: c.C, Body: fleetJobBytes, Tenants: 1, Stall: fleetPatience}, 0)
+		r.run, err = newRun(servers.Dir, workload{C: 6 * c.C, Body: fleetJobBytes, Tenants: 1, Stall: fleetPatience}, 0)
 		if err != nil {
 			return err
 		}
@@ -116,12 +135,26 @@ func (c *fleetCmd) withFleetRig(ctx context.Context, log io.Writer, use func(con
 
 // measure runs one part of the command, and adds its figures to the report.
 func (r *fleetRig) measure(ctx context.Context, part string, report *fleetReport) error {
-	if part == "gossip" || part == "valkey" {
+	switch part {
+	case "gossip", "valkey":
 		large, err := r.measureLarge(ctx, part)
 		report.Large = append(report.Large, large)
 		return err
+	case "single":
+		single, err := r.measureSingle(ctx)
+		report.Single = append(report.Single, single...)
+		return err
+	case "overload":
+		for _, b := range r.builds() {
+			o, err := r.measureOverload(ctx, b)
+			if err != nil {
+				return err
+			}
+			report.Overload = append(report.Overload, o)
+		}
+		return nil
 	}
-	costs, err := r.measureCosts(ctx, part == "replicated")
+	costs, err := r.measureCapacity(ctx, part == "replicated")
 	report.Costs = append(report.Costs, costs...)
 	return err
 }

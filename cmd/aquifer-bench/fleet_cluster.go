@@ -4,11 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cmd/port"
@@ -25,9 +28,18 @@ type fleetNode struct {
 
 // fleetCluster is a running cluster.
 type fleetCluster struct {
-	provider   string
-	replicated bool
+	build    fleetBuild
+	provider string
+	// alone means a single node without cluster settings.
+	alone bool
+	// oneCore confines all nodes to the same core. Each then finds a backlog of requests whenever it runs, as a saturated machine does.
+	oneCore bool
+	// replicated turns on replication and shared idempotency, as deploy.sh --valkey does.
+	replicated  bool
+	valkeyDelay time.Duration
+
 	valkey     *harness.Supervisor // nil if the cluster needs none
+	valkeyAddr string              // at which the nodes reach it
 	nodes      []*fleetNode
 }
 
@@ -37,6 +49,15 @@ func (r *fleetRig) startCluster(ctx context.Context, c *fleetCluster, size int) 
 		if c.valkey, err = r.servers.startValkey(ctx); err != nil {
 			return err
 		}
+		c.valkeyAddr = c.valkey.Addr
+	}
+	if c.valkeyDelay > 0 {
+		if c.valkeyAddr, err = delayReplies(ctx, c.valkeyAddr, c.valkeyDelay); err != nil {
+			return err
+		}
+	}
+	if c.alone {
+		return r.addNode(ctx, c)
 	}
 	for i := range size {
 		if err := r.addNode(ctx, c); err != nil {
@@ -71,21 +92,46 @@ func (r *fleetRig) addNode(ctx context.Context, c *fleetCluster) error {
 	if c.provider == "gossip" && len(c.nodes) > 0 {
 		env["AQUIFER_CLUSTER_JOIN"] = c.nodes[0].Env["AQUIFER_CLUSTER_GOSSIP_BIND"]
 	}
+	if c.alone {
+		env = map[string]string{"AQUIFER_LISTEN": listen}
+	}
 	if c.valkey != nil {
-		env["AQUIFER_VALKEY_URL"] = "redis://" + c.valkey.Addr
+		env["AQUIFER_VALKEY_URL"] = "redis://" + c.valkeyAddr
 		env["AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS"] = "2000" // Valkey shares the CPUs with all nodes
 	}
 	if c.replicated {
 		env["AQUIFER_REPLICATION"], env["AQUIFER_REPLICATION_KEYS"] = "valkey", strings.Repeat("k", 32)
+		env["AQUIFER_REMOTE_IDEMPOTENCY_ENABLED"] = "true"
 	}
-	targets := rates("") + fmt.Sprintf("routes: {openai: {url: \"http://%s\"}}\n", r.routeTo)
-	d, err := r.newNode(filepath.Join(r.servers.Dir, strings.ReplaceAll(listen, ":", "-")), nodeSetup{targets: targets, env: env})
+	targets := rates("") + fmt.Sprintf("routes: {openai: {urls: [\"http://%s\"], max_concurrent: 4096}}\n", r.routeTo)
+	options := r.nodeOptions
+	options.Node = c.build.path
+	d, err := options.newNode(filepath.Join(r.servers.Dir, strings.ReplaceAll(listen, ":", "-")), nodeSetup{targets: targets, env: env})
+	if err == nil && c.oneCore {
+		err = confineToLastCore(d.Supervisor)
+	}
 	if err != nil {
 		return err
 	}
 	d.ReadyPath = "/health"
 	c.nodes = append(c.nodes, &fleetNode{dispatcher: d, id: id})
 	return r.servers.Start(ctx, d.Supervisor)
+}
+
+// confineToLastCore makes a node run on the last core that this process may use.
+func confineToLastCore(s *harness.Supervisor) error {
+	self, err := procfs.Self()
+	if err != nil {
+		return err
+	}
+	status, err := self.NewStatus()
+	if err != nil {
+		return err
+	}
+	s.Args = append([]string{"--cpu-list", fmt.Sprint(slices.Max(status.CpusAllowedList)), s.Path}, s.Args...)
+	s.Env["GOMAXPROCS"] = "1"
+	s.Path, err = exec.LookPath("taskset")
+	return err
 }
 
 // awaitMembers waits until each node lists as many members as the cluster has. It polls one node at a time, so that
@@ -124,52 +170,20 @@ func (c *fleetCluster) ownerOf(user string) int {
 	return slices.Index(members, cluster.Rank(members, user)[0])
 }
 
-// fleetUsage is the resource use of a number of nodes and of their Valkey, since they started.
-type fleetUsage struct {
-	cpu, valkeyCPU time.Duration
-	rss, valkeyRSS int64
-}
-
-func usageOf(clusters ...*fleetCluster) (sum fleetUsage, _ error) {
-	for _, c := range clusters {
-		for _, n := range c.nodes {
-			u, err := n.Usage()
-			if err != nil {
-				return sum, err
-			}
-			sum.cpu, sum.rss = sum.cpu+u.CPU, sum.rss+u.RSS
-		}
-		if c.valkey != nil {
-			u, err := c.valkey.Usage()
-			if err != nil {
-				return sum, err
-			}
-			sum.valkeyCPU, sum.valkeyRSS = sum.valkeyCPU+u.CPU, sum.valkeyRSS+u.RSS
-		}
-	}
-	return sum, nil
-}
-
-func (u fleetUsage) minus(before fleetUsage) fleetUsage {
-	return fleetUsage{u.cpu - before.cpu, u.valkeyCPU - before.valkeyCPU, u.rss - before.rss, u.valkeyRSS - before.valkeyRSS}
-}
-
 // peerRequests counts the requests that nodes have sent to each other on behalf of clients.
 type peerRequests struct {
 	Forwards   float64 `json:"forwards"`
 	KeyLookups float64 `json:"key_lookups"`
 }
 
-func peerRequestsOf(ctx context.Context, clusters ...*fleetCluster) (sum peerRequests, _ error) {
-	for _, c := range clusters {
-		for _, n := range c.nodes {
-			resp, err := harness.Get(ctx, "http://"+n.Addr+"/metrics")
-			if err != nil {
-				return sum, fmt.Errorf("metrics of %s: %w", n.id, err)
-			}
-			sum.Forwards += sampleOf(string(resp.Body), "aquifer_cluster_forward_seconds_count")
-			sum.KeyLookups += sampleOf(string(resp.Body), "aquifer_cluster_key_lookups_total")
+func peerRequestsOf(ctx context.Context, c *fleetCluster) (sum peerRequests, _ error) {
+	for _, n := range c.nodes {
+		resp, err := harness.Get(ctx, "http://"+n.Addr+"/metrics")
+		if err != nil {
+			return sum, fmt.Errorf("metrics of %s: %w", n.id, err)
 		}
+		sum.Forwards += sampleOf(string(resp.Body), "aquifer_cluster_forward_seconds_count")
+		sum.KeyLookups += sampleOf(string(resp.Body), "aquifer_cluster_key_lookups_total")
 	}
 	return sum, nil
 }

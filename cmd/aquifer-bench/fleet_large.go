@@ -45,13 +45,12 @@ type largeCost struct {
 type largeRun struct {
 	*fleetRig
 	cluster *fleetCluster
-	fleet   *fleet
 	figures largeCluster
 }
 
 func (r *fleetRig) measureLarge(ctx context.Context, provider string) (largeCluster, error) {
-	c := &fleetCluster{provider: provider}
-	l := &largeRun{fleetRig: r, cluster: c, fleet: &fleet{clusters: []*fleetCluster{c}}, figures: largeCluster{Provider: provider, Nodes: r.Nodes}}
+	c := &fleetCluster{build: r.builds()[0], provider: provider}
+	l := &largeRun{fleetRig: r, cluster: c, figures: largeCluster{Provider: provider, Nodes: r.Nodes}}
 	fmt.Fprintf(r.log, "%s: starting %d nodes\n", provider, r.Nodes)
 	began := time.Now()
 	if err := r.startCluster(ctx, c, r.Nodes); err != nil {
@@ -68,18 +67,18 @@ func (r *fleetRig) measureLarge(ctx context.Context, provider string) (largeClus
 
 func (l *largeRun) idle(ctx context.Context) error {
 	ctxtime.Sleep(ctx, settleTime)
-	var used []fleetUsage
-	sent, err := loopbackBytesDuring(func() (err error) {
-		used, err = usageDuring([]*fleet{l.fleet}, func() error { ctxtime.Sleep(ctx, l.Idle); return ctx.Err() })
-		return err
-	})
+	before, err := l.cluster.usage(ctx)
 	if err != nil {
 		return err
 	}
-	f, nodes, seconds := &l.figures, float64(l.Nodes), l.Idle.Seconds()
-	f.IdleCPU, f.IdleValkeyCPU = float64(used[0].cpu.Milliseconds())/seconds/nodes, float64(used[0].valkeyCPU.Milliseconds())/seconds
-	now, err := usageOf(l.cluster)
-	f.IdleBytes, f.IdleRSS = sent/seconds/nodes, float64(now.rss)/nodes
+	sent, err := loopbackBytesDuring(func() error { ctxtime.Sleep(ctx, l.Idle); return ctx.Err() })
+	if err != nil {
+		return err
+	}
+	after, err := l.cluster.usage(ctx)
+	f, used, nodes, seconds := &l.figures, after.minus(before), float64(l.Nodes), l.Idle.Seconds()
+	f.IdleCPU, f.IdleValkeyCPU = float64(used.cpu().Milliseconds())/seconds/nodes, float64(used.valkeyCPU.Milliseconds())/seconds
+	f.IdleBytes, f.IdleRSS = sent/seconds/nodes, float64(used.rss)/nodes
 	return err
 }
 
@@ -121,15 +120,14 @@ func (l *largeRun) kill(ctx context.Context) error {
 
 // jobs sends one job for each user to any node.
 func (l *largeRun) jobs(ctx context.Context, w fleetWork) error {
-	w.at = atAnyNode
-	return l.count(ctx, w.name, l.Users, func() error { return l.send(ctx, w, l.Users, l.fleet) })
+	return l.count(ctx, w.name, l.Users, func() error { return l.send(ctx, w, l.Users, l.cluster) })
 }
 
 // reads sends requests for an item that no node has.
 func (l *largeRun) reads(ctx context.Context, name, path string) error {
 	return l.count(ctx, name, largeReads, func() error {
 		for range largeReads {
-			resp, err := harness.Get(ctx, "http://"+l.fleet.nodeFor(0, atAnyNode).Addr+path)
+			resp, err := harness.Get(ctx, "http://"+l.cluster.nodeFor(0, false).Addr+path)
 			if err != nil {
 				return err
 			}

@@ -2,7 +2,9 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -12,32 +14,13 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// fleet is a number of separate clusters that divide the users. It is what the benchmark compares.
-type fleet struct {
-	name     string
-	clusters []*fleetCluster
-}
-
-// entry is the node at which a client sends a request.
-type entry int
-
-const (
-	atOwner entry = iota
-	atOtherNode
-	atAnyNode
-)
-
-// nodeFor returns the node that gets a request of a user.
-func (f *fleet) nodeFor(user int, at entry) *fleetNode {
-	c := f.clusters[user%len(f.clusters)]
-	switch size := len(c.nodes); at {
-	case atOwner:
-		return c.nodes[c.ownerOf(userID(user))]
-	case atOtherNode:
+// nodeFor returns the node that gets a request of a user: any node, or with forwarded any but the user's owner.
+func (c *fleetCluster) nodeFor(user int, forwarded bool) *fleetNode {
+	size := len(c.nodes)
+	if forwarded {
 		return c.nodes[(c.ownerOf(userID(user))+1+rand.IntN(size-1))%size]
-	default:
-		return c.nodes[rand.IntN(size)]
 	}
+	return c.nodes[rand.IntN(size)]
 }
 
 // userID returns the ID that requestTemplate gives a tenant.
@@ -45,48 +28,67 @@ func userID(user int) string { return fmt.Sprint("tenant-", user) }
 
 // fleetWork is a kind of request.
 type fleetWork struct {
-	name     string
-	at       entry
-	calls    bool // a route's calls instead of jobs
-	newUsers bool // each job is the first of its user
+	name      string
+	forwarded bool    // no request is sent to its owner
+	calls     bool    // a route's calls instead of jobs
+	newUsers  bool    // each job is the first of its user
+	users     int     // the number of returning users; 0 for the flag's
+	rate      float64 // jobs a second, however many are in flight; 0 for a closed loop
 }
 
-// send sends count requests to each fleet, alternating between them. It returns when all have ended.
-func (r *fleetRig) send(ctx context.Context, w fleetWork, count int, fleets ...*fleet) error {
+// maxClients limits the connections that offer jobs at a rate.
+const maxClients = 4096
+
+// send sends count requests to a cluster. It returns when all have ended.
+func (r *fleetRig) send(ctx context.Context, w fleetWork, count int, c *fleetCluster) error {
 	r.watchdog.Reset(fleetPatience)
 	defer r.watchdog.Stop()
-	firstUser, users := 0, r.Users
+	firstUser, users := 0, cmp.Or(w.users, r.Users)
 	if w.newUsers {
 		firstUser, users = r.nextUser, count
 		r.nextUser += count
 	}
 	route := func(i int) (*fleetNode, int) {
-		user := firstUser + i/len(fleets)%users
-		return fleets[i%len(fleets)].nodeFor(user, w.at), user
+		user := firstUser + i%users
+		return c.nodeFor(user, w.forwarded), user
 	}
-	if w.calls {
-		return r.sendCalls(ctx, count*len(fleets), route)
+	inFlight := r.C
+	if c.oneCore {
+		inFlight *= len(c.nodes)
 	}
-	return r.sendJobs(ctx, count*len(fleets), route)
+	from, clients := r.run.ledger.Len(), min(count, (inFlight+3)/4)
+	switch {
+	case w.calls:
+		return r.sendCalls(ctx, count, clients, route)
+	case w.rate > 0:
+		jobs := newOpenLoop(r.run.clk, schedule{start: r.run.clk.now(), rate: w.rate}, from, from+count)
+		var group errgroup.Group
+		group.Go(func() error { return jobs.run(ctx) })
+		return errors.Join(r.sendJobs(ctx, jobs, count, maxClients, route), group.Wait())
+	}
+	r.run.tokens.reset(inFlight)
+	return r.sendJobs(ctx, newClosedLoop(r.run.clk, r.run.tokens, from, from+count), count, clients, route)
 }
 
 // router returns the node and the user of the i-th request.
 type router func(i int) (n *fleetNode, user int)
 
-func (r *fleetRig) sendJobs(ctx context.Context, count int, route router) error {
+func (r *fleetRig) sendJobs(ctx context.Context, jobs arrivals, count, clients int, route router) error {
 	from := r.run.ledger.Len()
 	for range count {
-		r.run.ledger.Add(0)
+		r.run.ledger.Add(r.run.clk.now())
 	}
-	jobs := newClosedLoop(r.run.clk, r.run.tokens, from, from+count)
 	l := load{ledger: r.run.ledger, clk: r.run.clk, retryDelay: 100 * time.Millisecond}
-	err := r.eachClient(ctx, jobs, func(seq int) error {
+	err := r.eachClient(ctx, jobs, clients, func(seq int) error {
 		n, user := route(seq - from)
 		template := r.run.template
 		template.host, template.first = n.Addr, user
 		request, _ := template.append(nil, nil, seq)
 		c := n.conns.take(n.Addr)
 		defer n.conns.put(c)
+		if c.nc == nil {
+			r.dials.Add(1)
+		}
 		return l.submit(ctx, c, seq, request)
 	})
 	if err != nil {
@@ -95,10 +97,10 @@ func (r *fleetRig) sendJobs(ctx context.Context, count int, route router) error 
 	return r.run.watch(ctx, nil, r.run.settled)
 }
 
-func (r *fleetRig) sendCalls(ctx context.Context, count int, route router) error {
+func (r *fleetRig) sendCalls(ctx context.Context, count, clients int, route router) error {
 	chat := newChatRequest("localhost", "/via/openai"+chatPath, chatBody(fleetCallBytes, false)).bytes
 	line, rest, _ := bytes.Cut(chat, []byte("\r\n"))
-	return r.eachClient(ctx, newClosedLoop(r.run.clk, nil, 0, count), func(i int) error {
+	return r.eachClient(ctx, newClosedLoop(r.run.clk, nil, 0, count), clients, func(i int) error {
 		n, user := route(i)
 		c := n.conns.take(n.Addr)
 		defer n.conns.put(c)
@@ -110,10 +112,10 @@ func (r *fleetRig) sendCalls(ctx context.Context, count int, route router) error
 	})
 }
 
-// eachClient calls send for each arrival, from all clients. A client stops at its first error.
-func (r *fleetRig) eachClient(ctx context.Context, a arrivals, send func(seq int) error) error {
+// eachClient calls send for each arrival, from n clients. A client stops at its first error.
+func (r *fleetRig) eachClient(ctx context.Context, a arrivals, n int, send func(seq int) error) error {
 	var clients errgroup.Group
-	for range r.C {
+	for range n {
 		clients.Go(func() error {
 			for {
 				seq, _, ok := a.next(ctx)

@@ -3,55 +3,35 @@ package main
 import (
 	"fmt"
 	"io"
-	"slices"
 )
-
-// forwardedGoal is the most that a forwarded job may cost in a cluster of nine nodes, as a ratio to its cost in a cluster of three.
-const forwardedGoal = 1.1
 
 func (r fleetReport) write(w io.Writer) error {
 	fmt.Fprintln(w, r.Machine)
-	return writeTables(w, r.costsTable(), checksTable("work", r.checks()), r.largeTable(), r.requestsTable())
-}
-
-// ratio returns the ratios of two fleets' CPU times in the rounds of one kind of request. It returns false if either has none.
-func (r fleetReport) ratio(work, nodes, to string) (spread, bool) {
-	rounds := func(nodes string) []float64 {
-		i := slices.IndexFunc(r.Costs, func(c fleetCost) bool { return c.Work == work && c.Nodes == nodes })
-		if i < 0 {
-			return nil
-		}
-		return r.Costs[i].CPU
-	}
-	var ratios []float64
-	a, b := rounds(nodes), rounds(to)
-	for i := range min(len(a), len(b)) {
-		ratios = append(ratios, a[i]/b[i])
-	}
-	return spreadOf(ratios), len(ratios) > 0
-}
-
-func (r fleetReport) checks() (list []check) {
-	for _, to := range []string{threeNodes, threeOfThree} {
-		if ratio, ok := r.ratio(forwardedJob, nineNodes, to); ok {
-			list = append(list, atMost(forwardedJob, "CPU time with 9 nodes, to "+to, ratio.Median, forwardedGoal))
-		}
-	}
-	return list
+	return writeTables(w, r.costsTable(), r.singleTable(), r.overloadTable(), r.largeTable(), r.requestsTable())
 }
 
 func (r fleetReport) costsTable() table {
-	t := table{head: []string{"each", "nodes", "CPU µs", "to 3", "to 3x3", "forwards", "key lookups", "Valkey µs", "Valkey bytes"}}
+	t := table{head: []string{"load", "nodes", "build", "capacity in lone nodes", "CPU µs", "peer requests", "Valkey µs", "commands", "bytes"}}
 	for _, c := range r.Costs {
-		ratio := func(to string) string {
-			s, ok := r.ratio(c.Work, c.Nodes, to)
-			if !ok || c.Nodes == to {
-				return "-"
-			}
-			return s.withRange()
-		}
-		t.add(c.Work, c.Nodes, fmt.Sprintf("%.0f", spreadOf(c.CPU).Median), ratio(threeNodes), ratio(threeOfThree),
-			fmt.Sprintf("%.2f", c.Forwards), fmt.Sprintf("%.2f", c.KeyLookups), fmt.Sprintf("%.0f", c.ValkeyCPU), fmt.Sprintf("%.0f", c.ValkeyBytes))
+		t.add(c.Work, c.Nodes, c.Build, spreadOf(c.Capacity).withRange(), fmt.Sprintf("%.0f", spreadOf(c.CPU).Median),
+			fmt.Sprintf("%.2f", c.PeerRequests), fmt.Sprintf("%.0f", c.ValkeyCPU), fmt.Sprintf("%.1f", c.ValkeyCommands), fmt.Sprintf("%.0f", c.ValkeySent))
+	}
+	return t
+}
+
+func (r fleetReport) singleTable() table {
+	t := table{head: []string{"Valkey", "a single client's jobs of", "build", "median ms"}}
+	for _, s := range r.Single {
+		t.add(s.Valkey, s.Work, s.Build, millis(s.Millis))
+	}
+	return t
+}
+
+func (r fleetReport) overloadTable() table {
+	t := table{head: []string{"build", "capacity, jobs/s", "share finished at twice that", "with the backlog", "connections a job", "retries a job"}}
+	for _, o := range r.Overload {
+		t.add(o.Build, fmt.Sprintf("%.0f", o.Capacity), fmt.Sprintf("%.2f", o.During), fmt.Sprintf("%.2f", o.Overall),
+			fmt.Sprintf("%.2f", o.Dials), fmt.Sprintf("%.2f", o.Retries))
 	}
 	return t
 }

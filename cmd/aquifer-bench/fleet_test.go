@@ -4,44 +4,35 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
-func TestFleetClientsReachTheOwnerOrAvoidIt(t *testing.T) {
-	f := &fleet{}
-	for range 3 {
-		c := &fleetCluster{}
-		for i := range 3 {
-			c.nodes = append(c.nodes, &fleetNode{id: fmt.Sprint("node-", i+1)})
-		}
-		f.clusters = append(f.clusters, c)
+func TestForwardedRequestAvoidsItsOwner(t *testing.T) {
+	c := &fleetCluster{}
+	for i := range 3 {
+		c.nodes = append(c.nodes, &fleetNode{id: fmt.Sprint("node-", i+1)})
 	}
-	owners := make(map[*fleetNode]bool)
 	for user := range 200 {
-		owner := f.nodeFor(user, atOwner)
-		owners[owner] = true
-		if f.nodeFor(user, atOwner) != owner || f.nodeFor(user, atOtherNode) == owner {
-			t.Fatalf("user %d has no fixed owner, or a forwarded request goes to it", user)
+		if c.nodeFor(user, true) == c.nodes[c.ownerOf(userID(user))] {
+			t.Fatalf("a forwarded request of user %d goes to its owner", user)
 		}
-	}
-	if len(owners) != 9 {
-		t.Errorf("%d of 9 nodes own a user", len(owners))
 	}
 }
 
-func TestFleetReportComparesTheSameRounds(t *testing.T) {
-	report := fleetReport{Costs: []fleetCost{
-		{Work: "job, at the owner", Nodes: threeNodes, CPU: []float64{1, 1, 1}},
-		{Work: forwardedJob, Nodes: threeNodes, CPU: []float64{100, 200, 400}},
-		{Work: forwardedJob, Nodes: nineNodes, CPU: []float64{150, 240, 520}},
-		{Work: forwardedJob, Nodes: threeOfThree, CPU: []float64{150, 240, 500}},
+func TestCapacityIsDerivedFromTheSameRounds(t *testing.T) {
+	const s = time.Second
+	lone := &capacityRow{rounds: []fleetUsage{{nodeCPU: []time.Duration{s}, segments: 6000}, {nodeCPU: []time.Duration{2 * s}, segments: 6000}}}
+	row := &capacityRow{cluster: &fleetCluster{nodes: make([]*fleetNode, 3)}, lone: lone, rounds: []fleetUsage{
+		{nodeCPU: []time.Duration{s, s / 4, s / 4}, segments: 7000, valkeyBytes: 2e6},
+		{nodeCPU: []time.Duration{4 * s, s, s}, segments: 8000, valkeyBytes: 3e6},
 	}}
-	var out strings.Builder
-	if err := report.write(&out); err != nil {
-		t.Fatal(err)
-	}
-	text := strings.Join(strings.Fields(out.String()), " ")
-	for _, want := range []string{"9 240 1.30 (1.20-1.50) 1.00 (1.00-1.04)", "to 3 <= 1.1 1.3 MISS", "to 3x3 <= 1.1 1 ok"} {
-		if !strings.Contains(text, want) {
+	for calls, want := range map[bool]string{false: "1.50 (1.00-2.00) 3750 0.75 0 0.0 2500", true: "0.75 (0.50-1.00) 3750"} {
+		row.calls = calls
+		var out strings.Builder
+		if err := (fleetReport{Costs: []fleetCost{row.cost(1000)}}).write(&out); err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
 			t.Errorf("the report lacks %q:\n%s", want, out.String())
 		}
 	}

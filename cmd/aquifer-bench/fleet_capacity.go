@@ -1,0 +1,141 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+)
+
+// fleetCost is the cost of one kind of request in one saturated cluster. The figures are for each request.
+type fleetCost struct {
+	Work  string `json:"work"`
+	Nodes string `json:"nodes"`
+	Build string `json:"build"`
+	// CPU has the summed CPU time of the nodes in each round, in microseconds. Capacity is in lone nodes of the same build.
+	CPU      []float64 `json:"cpu_us"`
+	Capacity []float64 `json:"capacity"`
+	// The other figures are means of all rounds.
+	PeerRequests   float64 `json:"peer_requests"`
+	ValkeyCPU      float64 `json:"valkey_cpu_us,omitempty"`
+	ValkeyCommands float64 `json:"valkey_commands,omitempty"`
+	ValkeySent     float64 `json:"valkey_sent_bytes,omitempty"`
+}
+
+// capacityRow is one kind of request in one cluster.
+type capacityRow struct {
+	fleetWork
+	cluster *fleetCluster
+	// lone is the row of a single node without Valkey, to which this row is compared.
+	lone   *capacityRow
+	rounds []fleetUsage
+}
+
+// writesSettle is how long the nodes take for the writes that follow a job's webhook.
+const writesSettle = 150 * time.Millisecond
+
+// measureCapacity saturates one cluster at a time, and derives its capacity from the CPU time of its nodes.
+func (r *fleetRig) measureCapacity(ctx context.Context, replicated bool) (costs []fleetCost, _ error) {
+	rows, err := r.startRows(ctx, replicated)
+	if err != nil {
+		return nil, err
+	}
+	for _, row := range rows { // the heaps grow, and the peers learn where each user's jobs are
+		if err := r.send(ctx, row.fleetWork, max(r.Requests, r.Users), row.cluster); err != nil {
+			return nil, err
+		}
+	}
+	ctxtime.Sleep(ctx, settleTime)
+	order := slices.Clone(rows)
+	for round := range r.Rounds {
+		for _, row := range order {
+			if err := r.measureRound(ctx, row); err != nil {
+				return nil, fmt.Errorf("%s, %d nodes: %w", row.name, len(row.cluster.nodes), err)
+			}
+		}
+		slices.Reverse(order) // a drift in the machine's speed then affects all rows alike
+		fmt.Fprintf(r.log, "round %d of %d is done\n", round+1, r.Rounds)
+	}
+	for _, row := range rows {
+		costs = append(costs, row.cost(r.Requests))
+	}
+	return costs, nil
+}
+
+// startRows starts the clusters of each build.
+func (r *fleetRig) startRows(ctx context.Context, replicated bool) (rows []*capacityRow, _ error) {
+	jobs, firstJobs := fleetWork{name: "jobs"}, fleetWork{name: "jobs of new users", newUsers: true}
+	calls := fleetWork{name: "calls of a route with an owner", calls: true}
+	type shape struct {
+		size  int
+		works []fleetWork
+	}
+	shapes := []shape{{1, []fleetWork{jobs, calls}}, {3, []fleetWork{jobs, firstJobs, calls}}, {6, []fleetWork{jobs, firstJobs}}}
+	if replicated {
+		jobs.name, firstJobs.name = "jobs, with Valkey", "jobs of new users, with Valkey"
+		shapes = []shape{{1, []fleetWork{{name: "jobs"}}}, {3, []fleetWork{jobs, firstJobs}}}
+	}
+	type loneKey struct {
+		build fleetBuild
+		calls bool
+	}
+	lone := make(map[loneKey]*capacityRow)
+	for _, s := range shapes {
+		for _, b := range r.builds() {
+			c := &fleetCluster{build: b, provider: "gossip", replicated: replicated && s.size > 1, oneCore: true, alone: s.size == 1}
+			if err := r.startCluster(ctx, c, s.size); err != nil {
+				return nil, err
+			}
+			for _, w := range s.works {
+				row := &capacityRow{fleetWork: w, cluster: c}
+				if c.alone {
+					lone[loneKey{b, w.calls}] = row
+				}
+				row.lone, rows = lone[loneKey{b, w.calls}], append(rows, row)
+			}
+		}
+	}
+	return rows, nil
+}
+
+// measureRound adds a round to a row. It first reopens the connections that have been idle.
+func (r *fleetRig) measureRound(ctx context.Context, row *capacityRow) error {
+	c := row.cluster
+	run := func(count int) (fleetUsage, error) {
+		if err := r.send(ctx, row.fleetWork, count, c); err != nil {
+			return fleetUsage{}, err
+		}
+		ctxtime.Sleep(ctx, writesSettle)
+		return c.usage(ctx)
+	}
+	before, err := run(r.Requests * len(c.nodes) / 10)
+	if err != nil {
+		return err
+	}
+	after, err := run(r.Requests)
+	row.rounds = append(row.rounds, after.minus(before))
+	return err
+}
+
+// cost returns the row's figures, for rounds of n requests.
+func (row *capacityRow) cost(n int) fleetCost {
+	size := len(row.cluster.nodes)
+	c := fleetCost{Work: row.name, Nodes: fmt.Sprint(size), Build: row.cluster.build.name}
+	all := float64(n * len(row.rounds))
+	for i, u := range row.rounds {
+		lone, limiting := row.lone.rounds[i], u.cpu().Seconds()/float64(size)
+		if row.calls { // the route's owner is the first node to run out of CPU time
+			limiting = slices.Max(u.nodeCPU).Seconds()
+		}
+		c.CPU = append(c.CPU, float64(u.cpu().Microseconds())/float64(n))
+		c.Capacity = append(c.Capacity, quotient(lone.cpu().Seconds(), limiting))
+		// A lone node exchanges as many segments with clients and targets. The others are between nodes, two for each request.
+		c.PeerRequests += (u.segments - lone.segments) / 2 / all
+		c.ValkeyCPU += float64(u.valkeyCPU.Microseconds()) / all
+		c.ValkeyCommands += u.valkeyCommands / all
+		c.ValkeySent += u.valkeyBytes / all
+	}
+	return c
+}
