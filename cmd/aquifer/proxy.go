@@ -49,6 +49,7 @@ func (c *proxyCommand) Run(p *process) error {
 		}
 		p.tuneRuntime()
 		p.limitHeap(n.MemoryLimit())
+		go p.paceCollector(ctx, n.MemoryLimit())
 		<-n.Done
 		return n.Stop()
 	})

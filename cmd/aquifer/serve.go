@@ -58,6 +58,7 @@ func (c serveCommand) Run(p *process) error {
 		},
 	})
 	defer stop()
+	go p.paceCollector(ctx, n.MemoryLimit())
 	go warnOfUnusedSockets(ctx, n, sockets, logger)
 	return n.Run(ctx)
 }
