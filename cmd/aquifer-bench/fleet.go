@@ -29,7 +29,7 @@ type fleetCmd struct {
 func (fleetCmd) Help() string {
 	return `cost saturates clusters of 1, 3 and 6 nodes in turn, and derives their capacity in lone nodes from
 the CPU time of a job or a call. replicated does the same for 3 nodes with replication and shared
-idempotency. The nodes share one core, for which these parts need taskset.
+idempotency. All processes share one core, for which these parts need taskset and chrt.
 
 single times one client's submissions, without Valkey, with a near one and with one 80 ms away.
 overload offers 6 nodes twice their capacity, and reports how much of it they still finish.
@@ -71,7 +71,15 @@ type fleetReport struct {
 func (c *fleetCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
 	report := fleetReport{Machine: thisMachine()}
 	for _, part := range c.Only {
-		failure := c.withFleetRig(ctx, s.Err, func(ctx context.Context, r *fleetRig) error { return r.measure(ctx, part, &report) })
+		measure := func() error {
+			return c.withFleetRig(ctx, s.Err, func(ctx context.Context, r *fleetRig) error { return r.measure(ctx, part, &report) })
+		}
+		var failure error
+		if part == "cost" || part == "replicated" || part == "overload" {
+			failure = onOneCore(ctx, measure)
+		} else {
+			failure = measure()
+		}
 		if failure != nil && ctx.Err() == nil {
 			err = errors.Join(err, fmt.Errorf("%s: %w", part, failure))
 		}

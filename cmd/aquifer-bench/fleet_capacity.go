@@ -1,9 +1,14 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"os"
+	"os/exec"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
@@ -29,8 +34,30 @@ type capacityRow struct {
 	fleetWork
 	cluster *fleetCluster
 	// lone is the row of a single node without Valkey, to which this row is compared.
-	lone   *capacityRow
+	lone *capacityRow
+	// idle is what the cluster uses without load. The rounds exclude that, because it would grow with the time that nodes wait for the core.
+	idle   fleetUsage
 	rounds []fleetUsage
+}
+
+// onOneCore calls f while this process and its new children share one core, and do not preempt each other. Each then finds a backlog of
+// requests whenever it runs, as on a saturated machine.
+func onOneCore(ctx context.Context, f func() error) error {
+	pid := fmt.Sprint(os.Getpid())
+	before, err := exec.CommandContext(ctx, "taskset", "--cpu-list", "--pid", pid).Output()
+	if err != nil {
+		return fmt.Errorf("taskset: %w", err)
+	}
+	cores := strings.TrimSpace(string(before[bytes.LastIndexByte(before, ' '):]))
+	set := func(cores, policy string) error {
+		return errors.Join(
+			exec.CommandContext(ctx, "taskset", "--all-tasks", "--cpu-list", "--pid", cores, pid).Run(),
+			exec.CommandContext(ctx, "chrt", "--all-tasks", policy, "--pid", "0", pid).Run())
+	}
+	if err := set(cores[strings.LastIndexAny(cores, ",-")+1:], "--batch"); err != nil {
+		return fmt.Errorf("taskset and chrt: %w", err)
+	}
+	return errors.Join(f(), set(cores, "--other"))
 }
 
 // writesSettle is how long the nodes take for the writes that follow a job's webhook.
@@ -40,6 +67,9 @@ const writesSettle = 150 * time.Millisecond
 func (r *fleetRig) measureCapacity(ctx context.Context, replicated bool) (costs []fleetCost, _ error) {
 	rows, err := r.startRows(ctx, replicated)
 	if err != nil {
+		return nil, err
+	}
+	if err := measureIdle(ctx, rows); err != nil {
 		return nil, err
 	}
 	for _, row := range rows { // the heaps grow, and the peers learn where each user's jobs are
@@ -56,7 +86,7 @@ func (r *fleetRig) measureCapacity(ctx context.Context, replicated bool) (costs 
 			}
 		}
 		slices.Reverse(order) // a drift in the machine's speed then affects all rows alike
-		fmt.Fprintf(r.log, "round %d of %d is done\n", round+1, r.Rounds)
+		fmt.Fprintf(r.log, "round %d of %d is done; clients have repeated %d requests\n", round+1, r.Rounds, r.run.ledger.retried.Load())
 	}
 	for _, row := range rows {
 		costs = append(costs, row.cost(r.Requests))
@@ -84,7 +114,7 @@ func (r *fleetRig) startRows(ctx context.Context, replicated bool) (rows []*capa
 	lone := make(map[loneKey]*capacityRow)
 	for _, s := range shapes {
 		for _, b := range r.builds() {
-			c := &fleetCluster{build: b, provider: "gossip", replicated: replicated && s.size > 1, oneCore: true, alone: s.size == 1}
+			c := &fleetCluster{build: b, provider: "gossip", replicated: replicated && s.size > 1, saturated: true, alone: s.size == 1}
 			if err := r.startCluster(ctx, c, s.size); err != nil {
 				return nil, err
 			}
@@ -98,6 +128,20 @@ func (r *fleetRig) startRows(ctx context.Context, replicated bool) (rows []*capa
 		}
 	}
 	return rows, nil
+}
+
+func measureIdle(ctx context.Context, rows []*capacityRow) error {
+	for range 2 {
+		ctxtime.Sleep(ctx, settleTime)
+		for _, row := range rows {
+			now, err := row.cluster.usage(ctx)
+			if err != nil {
+				return err
+			}
+			row.idle = now.minus(row.idle)
+		}
+	}
+	return nil
 }
 
 // measureRound adds a round to a row. It first reopens the connections that have been idle.
@@ -115,7 +159,7 @@ func (r *fleetRig) measureRound(ctx context.Context, row *capacityRow) error {
 		return err
 	}
 	after, err := run(r.Requests)
-	row.rounds = append(row.rounds, after.minus(before))
+	row.rounds = append(row.rounds, after.minus(before).without(row.idle))
 	return err
 }
 

@@ -4,14 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/prometheus/procfs"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cmd/port"
@@ -32,8 +29,8 @@ type fleetCluster struct {
 	provider string
 	// alone means a single node without cluster settings.
 	alone bool
-	// oneCore confines all nodes to the same core. Each then finds a backlog of requests whenever it runs, as a saturated machine does.
-	oneCore bool
+	// saturated means that the nodes run inside onOneCore, and that the load grows with their number.
+	saturated bool
 	// replicated turns on replication and shared idempotency, as deploy.sh --valkey does.
 	replicated  bool
 	valkeyDelay time.Duration
@@ -95,6 +92,9 @@ func (r *fleetRig) addNode(ctx context.Context, c *fleetCluster) error {
 	if c.alone {
 		env = map[string]string{"AQUIFER_LISTEN": listen}
 	}
+	if c.saturated {
+		env["GOMAXPROCS"] = "1"
+	}
 	if c.valkey != nil {
 		env["AQUIFER_VALKEY_URL"] = "redis://" + c.valkeyAddr
 		env["AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS"] = "2000" // Valkey shares the CPUs with all nodes
@@ -107,31 +107,12 @@ func (r *fleetRig) addNode(ctx context.Context, c *fleetCluster) error {
 	options := r.nodeOptions
 	options.Node = c.build.path
 	d, err := options.newNode(filepath.Join(r.servers.Dir, strings.ReplaceAll(listen, ":", "-")), nodeSetup{targets: targets, env: env})
-	if err == nil && c.oneCore {
-		err = confineToLastCore(d.Supervisor)
-	}
 	if err != nil {
 		return err
 	}
 	d.ReadyPath = "/health"
 	c.nodes = append(c.nodes, &fleetNode{dispatcher: d, id: id})
 	return r.servers.Start(ctx, d.Supervisor)
-}
-
-// confineToLastCore makes a node run on the last core that this process may use.
-func confineToLastCore(s *harness.Supervisor) error {
-	self, err := procfs.Self()
-	if err != nil {
-		return err
-	}
-	status, err := self.NewStatus()
-	if err != nil {
-		return err
-	}
-	s.Args = append([]string{"--cpu-list", fmt.Sprint(slices.Max(status.CpusAllowedList)), s.Path}, s.Args...)
-	s.Env["GOMAXPROCS"] = "1"
-	s.Path, err = exec.LookPath("taskset")
-	return err
 }
 
 // awaitMembers waits until each node lists as many members as the cluster has. It polls one node at a time, so that

@@ -53,7 +53,7 @@ func (r *fleetRig) send(ctx context.Context, w fleetWork, count int, c *fleetClu
 		return c.nodeFor(user, w.forwarded), user
 	}
 	inFlight := r.C
-	if c.oneCore {
+	if c.saturated {
 		inFlight *= len(c.nodes)
 	}
 	from, clients := r.run.ledger.Len(), min(count, (inFlight+3)/4)

@@ -24,7 +24,7 @@ type overloadedCluster struct {
 }
 
 func (r *fleetRig) measureOverload(ctx context.Context, b fleetBuild) (o overloadedCluster, _ error) {
-	c, w, ledger := &fleetCluster{build: b, provider: "gossip", oneCore: true}, fleetWork{newUsers: true}, r.run.ledger
+	c, w, ledger := &fleetCluster{build: b, provider: "gossip", saturated: true}, fleetWork{newUsers: true}, r.run.ledger
 	if err := r.startCluster(ctx, c, 6); err != nil {
 		return o, err
 	}

@@ -14,6 +14,7 @@ import (
 
 // fleetUsage is the resource use of a cluster's nodes and of their Valkey, since they started.
 type fleetUsage struct {
+	elapsed                     time.Duration // since an arbitrary start
 	nodeCPU                     []time.Duration
 	rss                         int64 // of all nodes now
 	valkeyCPU                   time.Duration
@@ -24,6 +25,7 @@ type fleetUsage struct {
 }
 
 func (c *fleetCluster) usage(ctx context.Context) (sum fleetUsage, _ error) {
+	sum.elapsed = time.Since(time.Unix(0, 0))
 	for _, n := range c.nodes {
 		u, err := n.Usage()
 		if err != nil {
@@ -75,13 +77,24 @@ func (u fleetUsage) cpu() (sum time.Duration) {
 
 func (u fleetUsage) minus(before fleetUsage) fleetUsage {
 	u.nodeCPU = slices.Clone(u.nodeCPU)
-	for i := range u.nodeCPU {
+	for i := range before.nodeCPU {
 		u.nodeCPU[i] -= before.nodeCPU[i]
 	}
+	u.elapsed -= before.elapsed
 	u.valkeyCPU -= before.valkeyCPU
 	u.valkeyCommands -= before.valkeyCommands
 	u.valkeyBytes -= before.valkeyBytes
 	u.segments -= before.segments
 	u.dials -= before.dials
 	return u
+}
+
+// without subtracts the CPU time and the segments that an idle cluster needs in the same time.
+func (u fleetUsage) without(idle fleetUsage) fleetUsage {
+	scale := u.elapsed.Seconds() / idle.elapsed.Seconds()
+	share := fleetUsage{segments: idle.segments * scale}
+	for _, d := range idle.nodeCPU {
+		share.nodeCPU = append(share.nodeCPU, time.Duration(float64(d)*scale))
+	}
+	return u.minus(share)
 }
