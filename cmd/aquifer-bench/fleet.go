@@ -29,7 +29,7 @@ type fleetCmd struct {
 func (fleetCmd) Help() string {
 	return `cost saturates clusters of 1, 3 and 6 nodes in turn, and derives their capacity in lone nodes from
 the CPU time of a job or a call. replicated does the same for 3 nodes with replication and shared
-idempotency. All processes share one core, for which these parts need taskset and chrt.
+idempotency. All processes share one core, for which these parts need util-linux.
 
 single times one client's submissions, without Valkey, with a near one and with one 80 ms away.
 overload offers 6 nodes twice their capacity, and reports how much of it they still finish.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -93,7 +94,7 @@ func (r *fleetRig) addNode(ctx context.Context, c *fleetCluster) error {
 		env = map[string]string{"AQUIFER_LISTEN": listen}
 	}
 	if c.saturated {
-		env["GOMAXPROCS"] = "1"
+		env["GOMAXPROCS"], env["AQUIFER_MAX_SYNC_LAG_MS"] = "1", "0" // a sync also waits for the shared core
 	}
 	if c.valkey != nil {
 		env["AQUIFER_VALKEY_URL"] = "redis://" + c.valkeyAddr
@@ -107,6 +108,10 @@ func (r *fleetRig) addNode(ctx context.Context, c *fleetCluster) error {
 	options := r.nodeOptions
 	options.Node = c.build.path
 	d, err := options.newNode(filepath.Join(r.servers.Dir, strings.ReplaceAll(listen, ":", "-")), nodeSetup{targets: targets, env: env})
+	if err == nil && c.saturated { // Linux shares a core fairly between sessions, so no node waits long enough to seem dead
+		d.Args = []string{d.Path}
+		d.Path, err = exec.LookPath("setsid")
+	}
 	if err != nil {
 		return err
 	}
