@@ -29,12 +29,12 @@ func (r *fleetRig) measureOverload(ctx context.Context, b fleetBuild) (o overloa
 		return o, err
 	}
 	ctxtime.Sleep(ctx, settleTime)
-	for range 2 { // the first pass grows the heaps
+	for range 3 { // the best pass counts, because a capacity that is too low would offer no overload
 		began := time.Now()
 		if err := r.send(ctx, w, 2*r.Requests, c); err != nil {
 			return o, err
 		}
-		o = overloadedCluster{Build: b.name, Capacity: perSecond(2*r.Requests, time.Since(began))}
+		o = overloadedCluster{Build: b.name, Capacity: max(o.Capacity, perSecond(2*r.Requests, time.Since(began)))}
 	}
 	before, err := c.usage(ctx)
 	if err != nil {
