@@ -13,6 +13,7 @@ import (
 const source = "aquifer"
 
 // entry is the JSON value stored for an idempotency key. Every node treats an entry without a job ID as a miss.
+// promoteScript relies on the order of the fields.
 type entry struct {
 	JobID string `json:"job_id,omitempty"`
 	// Claim is the ID of a job that is about to be stored. JobID is empty while Claim is set.
