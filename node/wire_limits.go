@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -92,7 +91,8 @@ func (w *limitWiring) addBackendPauses(ctx context.Context) error {
 		cfg.Regions, cfg.Region = exchange.Regions{Router: w.peers.regions}, w.cfg.Regions.Self
 		cfg.RouteHosts = func() []string { return w.currentRoutes().Hosts() }
 		cfg.LostRegions = func() []string {
-			return slices.DeleteFunc(w.peers.census.RegionsWithWork(), func(region string) bool { return !w.peers.isAsleep(w.cfg.Regions, region) })
+			lost, _ := w.peers.fanout.Census.Lost(false)
+			return lost
 		}
 		cfg.Receivers = func() (regions []string) {
 			if w.peers.failover != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keyorder"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -23,6 +24,7 @@ import (
 // peerParts holds what works with other nodes.
 type peerParts struct {
 	census census.Table
+	fanout fanout.Peers
 	taker  *handoff.Taker
 	heir   *inheritance.Heir // nil if the store cannot hold jobs
 	clusterParts

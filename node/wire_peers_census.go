@@ -1,9 +1,12 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -12,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/diagnosis"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -24,6 +28,7 @@ func (w *peerWiring) loadCensus(ctx context.Context) error {
 	t := &w.census
 	t.ID, t.Members, t.Regions = w.cfg.memberID(), w.otherMembers(), w.otherRegions()
 	t.Records = w.storage.pairs
+	w.fanout = fanout.Peers{Members: t.Members, Regions: t.Regions, Census: absentees{w}}
 	if w.regions != nil {
 		t.Region = w.cfg.Regions.Self
 	}
@@ -42,6 +47,36 @@ func (w *peerWiring) loadCensus(ctx context.Context) error {
 		t.Awaited, w.keys.Released = w.keys.Awaited, t.Released
 	}
 	return nil
+}
+
+// absentees implements fanout.Census.
+type absentees struct{ w *peerWiring }
+
+func (a absentees) Away(ctx context.Context, listed []string, results bool) []string {
+	if a.w.cluster == nil {
+		return nil
+	}
+	return a.w.cluster.Away(ctx, listed, results)
+}
+
+func (a absentees) Cleared(id string) bool { return a.w.census.Cleared(id) }
+
+func (a absentees) Lost(results bool) (regions []string, err error) {
+	if a.w.regions == nil {
+		return nil, nil
+	}
+	data := census.Work
+	if results {
+		data = census.Jobs
+	}
+	if failure := a.w.regions.Status().DiscoveryError; failure != "" || a.w.regions.Responding() == nil {
+		err = errors.New("the list of regions may be incomplete: " + cmp.Or(failure, "discovery has not finished"))
+	}
+	return slices.DeleteFunc(a.w.census.RegionsWith(data), func(region string) bool { return !a.w.isAsleep(a.w.cfg.Regions, region) }), err
+}
+
+func (a absentees) Retired(region string) bool {
+	return a.w.regionMoves.Retired(region) && len(a.w.regions.Responding()[region]) == 0
 }
 
 // addCensus registers the exchange of the table, and this node's reports.
@@ -122,6 +157,7 @@ func (w *peerWiring) censusFeature(self *atomic.Pointer[census.Entry]) feature {
 
 func (w *peerWiring) configureCensus(c *api.Config) {
 	t, r := &w.census, w.storage.replicator
+	c.Peers = &w.fanout
 	beforeNotFound(func(ctx context.Context, id job.ID) error {
 		mayBeElsewhere := !t.AcceptedInRegion(id) || w.failover != nil && w.regionMoves.MovedWithin(time.Since(id.Time())+time.Minute)
 		return t.CheckAbsent(ctx, id, func(region string) bool { return mayBeElsewhere && w.isAsleep(w.cfg.Regions, region) })

@@ -15,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 	"github.com/aquifer-fleet/aquifer/node/proxy"
@@ -89,6 +90,8 @@ type Config struct {
 	Advertise func(userID string) string
 	// Cluster forwards requests to other nodes. If nil, this node serves every request.
 	Cluster Cluster
+	// Peers reaches the other members and regions for a request with a scope. If nil, every scope covers only this node.
+	Peers *fanout.Peers
 	// MovesJobs reports whether a job may have just gone to another member. It may be nil.
 	MovesJobs func() bool
 	// CheckAbsent returns a fault if a job that no node has found may have a copy. Unrestored returns this node's ID while it may have

@@ -29,10 +29,10 @@ func (t *Table) Away(data Data, present []string) (ids []string) {
 	return ids
 }
 
-// RegionsWithWork returns the other regions in which a node may have unfinished work.
-func (t *Table) RegionsWithWork() (regions []string) {
+// RegionsWith returns the other regions in which a node may hold data.
+func (t *Table) RegionsWith(data Data) (regions []string) {
 	for _, e := range t.others() {
-		if e.Region != t.Region && e.MayHold(Work) {
+		if e.Region != t.Region && e.MayHold(data) {
 			regions = append(regions, e.Region)
 		}
 	}
