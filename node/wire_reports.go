@@ -67,14 +67,14 @@ func (w *reportWiring) measure(r *load.Readings) {
 func (w *reportWiring) addUserReport() {
 	service := &users.Service{Table: w.currentRoutes, Activity: w.jobs.queue.UserActivity, Ledger: w.telemetry.ledger}
 	if w.peers.cluster != nil {
-		service.Peers = w.peers.cluster
+		service.Peers = &w.peers.fanout
 	}
 	w.register(feature{Name: "users", Routes: service.Routes()})
 }
 
 // addTrafficReport registers GET /traffic, which asks the other members for their part.
 func (w *reportWiring) addTrafficReport() {
-	reporter := &traffic.Reporter{Local: func() []trafficwire.Route { return w.via.Load().Traffic() }, Peers: w.peers.otherMembers()}
+	reporter := &traffic.Reporter{Local: func() []trafficwire.Route { return w.via.Load().Traffic() }, Peers: &w.peers.fanout}
 	routes := []mux.Route{{Pattern: "GET /traffic", Access: mux.Admin, Handler: reporter}}
 	if w.peers.cluster != nil {
 		routes = append(routes, peerRoute(traffic.PeerPath, http.HandlerFunc(reporter.ServePeer))...)
@@ -119,7 +119,7 @@ func (w *reportWiring) addFleet() error {
 	service := &fleet.Service{
 		NodeID: w.cfg.memberID(), Members: w.peers.members, Draining: w.draining.Load, Seal: signer, Transport: outbound.Transport{Client: peers},
 		Regions: w.peers.regions, Reload: w.reloads.reloadAndReport, Compare: w.reloads.compareMembers,
-		Listing: &w.peers.listing, Census: &w.peers.census, Checks: w.checks,
+		Peers: &w.peers.fanout, Listing: &w.peers.listing, Census: &w.peers.census, Checks: w.checks,
 		Load: func() fleet.Load {
 			load := fleet.Load{
 				Time: time.Now().UnixMilli(), StartedAt: startedAt, Accepted: w.intake.service.Accepted(), Backlog: w.jobs.queue.Stats().Backlog,
@@ -130,9 +130,6 @@ func (w *reportWiring) addFleet() error {
 			}
 			return load
 		},
-	}
-	if w.peers.cluster != nil {
-		service.Vanished = w.peers.cluster.Vanished
 	}
 	if w.storage.replicator != nil {
 		service.Copies = w.storage.replicator.CopiesOf

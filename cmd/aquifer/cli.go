@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/alecthomas/kong"
 
@@ -29,7 +31,7 @@ type commands struct {
 	Token tokenCommand `cmd:"" group:"Users:" help:"Add, list and remove the tokens in a node's token files."`
 	Usage usageCommand `cmd:"" group:"Users:" help:"Show the calls and tokens of each user, by day, route and model."`
 
-	State statusCommand  `cmd:"" group:"Operation:" name:"status" help:"Show what a node is doing: its jobs, busy targets and routes."`
+	State statusCommand  `cmd:"" group:"Operation:" name:"status" help:"Show what a region is doing: its jobs, busy targets and routes."`
 	Hosts targetsCommand `cmd:"" group:"Operation:" name:"targets" help:"List, pause and limit targets."`
 	Check healthCommand  `cmd:"" group:"Operation:" name:"health" help:"Check a node's health and report it in the exit code."`
 	Save  backupCommand  `cmd:"" group:"Operation:" name:"backup" help:"Save a backup of a running node."`
@@ -79,7 +81,29 @@ func run(p *process) exitCode {
 	case err != nil:
 		return reportUsage(p.stderr, err)
 	}
+	if err := checkRepeatedFlags(ctx); err != nil {
+		return report(p.stderr, err)
+	}
 	return report(p.stderr, runSelected(p, ctx))
+}
+
+// checkRepeatedFlags rejects a flag with one value that is given twice, because the parser would drop the first value and the command
+// would change less than the user meant. Commands that start a program keep the convention that a later flag overrides a default.
+func checkRepeatedFlags(ctx *kong.Context) error {
+	command, _, _ := strings.Cut(ctx.Command(), " ")
+	if slices.Contains([]string{"serve", "proxy", "run", "batch", "demo", "pilot", "sink", "check", "config"}, command) {
+		return nil
+	}
+	seen := make(map[*kong.Flag]bool)
+	for _, step := range ctx.Path {
+		if f := step.Flag; f != nil && !f.IsBool() && !f.IsCumulative() {
+			if seen[f] {
+				return fail(exitUsage, "--%s must be given only once; run the command once for each value", f.Name)
+			}
+			seen[f] = true
+		}
+	}
+	return nil
 }
 
 // runSelected runs the selected command, with a client if the command embeds nodeFlags.

@@ -22,7 +22,7 @@ type cancelCommand struct {
 }
 
 func (c *cancelCommand) Run(p *process, node *client.Client) error {
-	if c.ID != nil && !c.All && c.Filter == (filterFlags{Hook: nonEmpty(job.WebhookPending), Local: c.Filter.Local}) {
+	if c.ID != nil && !c.All && c.Filter == (filterFlags{Hook: nonEmpty(job.WebhookPending), Scope: c.Filter.Scope}) {
 		return c.dropWebhook(p, node, string(*c.ID))
 	}
 	if filtered := c.All || c.Filter.narrows(); filtered == (c.ID != nil) {
@@ -49,6 +49,7 @@ func (c *cancelCommand) cancelMatching(p *process, node *client.Client) error {
 	if err != nil {
 		return err
 	}
+	defer c.Filter.noteLeftOut(p.stderr, q)
 	q.All = c.All
 	noun, verb, webhooks := "job", "cancelled", 0
 	if q.Webhook == job.WebhookPending {
@@ -78,7 +79,7 @@ func (*cancelCommand) examples() string {
 	return `Examples:
   aquifer job cancel ID
   aquifer job cancel --user alice --since 10m
-  aquifer job cancel --target api.example.com --key-prefix import-7-
+  aquifer job cancel --target api.example.com --key-prefix import-7- --fleet
   aquifer job cancel --webhook pending --receiver old.example.com
 
 Cancelling a job twice is harmless. The exit code is 1 if the job had already finished.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -27,18 +28,25 @@ type filterFlags struct {
 	Hook           nonEmpty       `name:"webhook" help:"Only jobs whose delivery is in this state: none, pending, delivered, rejected, failed or skipped." placeholder:"STATE"`
 	Receiver       nonEmpty       `help:"Only jobs whose webhook goes to this host." placeholder:"HOST[:PORT]"`
 	Since          *time.Duration `help:"Only jobs that finished, or are unfinished and were accepted, within this time, such as 30m." placeholder:"TIME"`
-	Local          bool           `help:"Only jobs of the node that --server names, not of its whole cluster."`
+	Scope          filterScope    `embed:""`
 }
 
-// narrows reports whether a flag other than --local is given.
-func (f filterFlags) narrows() bool { return f != filterFlags{Local: f.Local} }
+// filterScope chooses the nodes whose jobs a filter selects.
+type filterScope struct {
+	Node   bool `xor:"scope" aliases:"local" help:"Only jobs of the node at --server. --local is the same."`
+	Region bool `xor:"scope" help:"The jobs of every node of its region. This is the default."`
+	Fleet  bool `xor:"scope" help:"The jobs of every node of every region."`
+}
+
+// narrows reports whether a flag other than those of the scope is given.
+func (f filterFlags) narrows() bool { return f != filterFlags{Scope: f.Scope} }
 
 // query checks the flags and converts them.
 func (f filterFlags) query() (client.Query, error) {
 	q := client.Query{
 		UserID: string(f.User), Status: job.Status(f.Status), Target: string(f.To), Webhook: job.WebhookState(f.Hook),
 		ResponseStatus: string(f.ResponseStatus), Reason: string(f.Reason), KeyPrefix: string(f.KeyPrefix), OrderKey: string(f.OrderKey),
-		Receiver: string(f.Receiver), Scope: client.ScopeCluster,
+		Receiver: string(f.Receiver), Scope: scopeFlags(f.Scope).scope(client.ScopeRegion), LeftOut: new([]string),
 	}
 	switch states := job.WebhookStates(); {
 	case q.Status != "" && q.Status != job.Queued && !q.Status.Ended():
@@ -49,10 +57,14 @@ func (f filterFlags) query() (client.Query, error) {
 	if f.Since != nil {
 		q.Since = time.Now().Add(-*f.Since)
 	}
-	if f.Local {
-		q.Scope = client.ScopeNode
-	}
 	return q, nil
+}
+
+// noteLeftOut names the regions that a finished query has left out, unless a flag has asked for that.
+func (f filterFlags) noteLeftOut(stderr io.Writer, q client.Query) {
+	if f.Scope == (filterScope{}) && len(*q.LeftOut) > 0 {
+		_, _ = fmt.Fprintf(stderr, "aquifer: left out %s; --fleet includes all regions\n", printable(strings.Join(*q.LeftOut, ", ")))
+	}
 }
 
 // withScopeFallback iterates over the results of run. A v0.3.0 node rejects the cluster scope, and is then asked for its own jobs.
@@ -72,10 +84,13 @@ func withScopeFallback[T any](stderr io.Writer, q client.Query, run func(client.
 	}
 }
 
+// progressInterval is how often a long cancellation or redrive reports its count.
+const progressInterval = 2 * time.Second
+
 // printAll prints the results of a cancellation or a redrive by filter, and then their number with noun and verb. It waits out
 // temporary rejections.
 func printAll[T any](stderr io.Writer, noun, verb string, results iter.Seq2[T, error], show func(T) error) error {
-	count := 0
+	count, reported := 0, time.Now()
 	for result, err := range results {
 		if rejection, ok := temporary(err); ok {
 			_, _ = fmt.Fprintf(stderr, "%s %s; waiting %s: %s\n", plural(count, noun), verb, retryWait(rejection), printable(rejection.Detail))
@@ -91,7 +106,10 @@ func printAll[T any](stderr io.Writer, noun, verb string, results iter.Seq2[T, e
 			}
 			return err
 		}
-		count++
+		if count++; time.Since(reported) >= progressInterval {
+			reported = time.Now()
+			_, _ = fmt.Fprintf(stderr, "%s %s so far\n", plural(count, noun), verb)
+		}
 	}
 	_, err := fmt.Fprintf(stderr, "%s %s\n", plural(count, noun), verb)
 	return err
@@ -100,14 +118,21 @@ func printAll[T any](stderr io.Writer, noun, verb string, results iter.Seq2[T, e
 // explainFilter is explain for a command with a filter.
 func (f nodeFlags) explainFilter(err error) error {
 	if skipped, ok := errors.AsType[*client.SkippedNodesError](err); ok {
+		isRegion := func(name string) bool { return strings.HasPrefix(name, "region ") }
+		if slices.ContainsFunc(slices.Collect(maps.Keys(skipped.Nodes)), isRegion) {
+			return fail(exitFailed, "%s\nSee aquifer fleet. Run the command again once that region responds, or is taken over.", printable(skipped.Error()))
+		}
 		if skipped.Away {
 			return fail(exitFailed, "%s\nStart that node or take it over, and run the command again. If its disk is gone: aquifer cluster forget NODE",
 				printable(skipped.Error()))
 		}
-		return fail(exitTryLater, "%s\nRun the command again later, or at that node with --server and --local.", printable(skipped.Error()))
+		return fail(exitTryLater, "%s\nRun the command again later, or at that node with --server and --node.", printable(skipped.Error()))
 	}
 	if response, ok := errors.AsType[*client.Error](err); ok && response.Status == http.StatusMethodNotAllowed {
 		return fail(exitUsage, "the node at %s runs an older release, which cannot cancel jobs by filter", f.Server)
+	}
+	if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), `cluster, got "fleet"`) {
+		return fail(exitUsage, "the node at %s runs an older release, which has no --fleet for jobs; use an upgraded node", f.Server)
 	}
 	if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), `got "receiver"`) {
 		return fail(exitUsage, "the node at %s runs an older release, which cannot drop webhooks or select them by receiver", f.Server)

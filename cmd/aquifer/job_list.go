@@ -30,6 +30,7 @@ func (c *listCommand) Run(p *process, node *client.Client) error {
 	if err != nil {
 		return err
 	}
+	defer c.Filter.noteLeftOut(p.stderr, q)
 	q.PageSize = min(c.Limit, maxPage-1) + 1
 	found := withScopeFallback(p.stderr, q, func(q client.Query) iter.Seq2[client.Job, error] { return node.List(context.Background(), q) })
 	if c.JSON {

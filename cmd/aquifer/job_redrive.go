@@ -53,6 +53,7 @@ func (c *redriveCommand) redriveMatching(p *process, node *client.Client, change
 	if err != nil {
 		return err
 	}
+	defer c.Filter.noteLeftOut(p.stderr, q)
 	if q.Webhook.Owable() || q.Webhook == job.WebhookPending {
 		_, _ = fmt.Fprintln(p.stderr, "note: this runs jobs again; --webhook-only sends only their webhooks")
 	}
@@ -80,6 +81,7 @@ func (c *redriveCommand) redeliver(p *process, node *client.Client, headers map[
 	case len(headers) > 0 && q.Receiver == "":
 		return fail(exitUsage, "--webhook-header with a filter needs --receiver HOST, so that no other receiver gets the header")
 	}
+	defer c.Filter.noteLeftOut(p.stderr, q)
 	return c.explainWebhooks(printAll(p.stderr, "webhook", "queued", node.RedriveWebhooks(context.Background(), q, headers), show))
 }
 
@@ -103,7 +105,7 @@ func retryWait(rejection *fault.Error) time.Duration { return max(rejection.Retr
 func (*redriveCommand) examples() string {
 	return `Examples:
   aquifer job redrive ID
-  aquifer job redrive --target api.example.com --since 1h
+  aquifer job redrive --target api.example.com --since 1h --fleet
   aquifer job redrive --user alice --reason 'upstream returned 5'
   aquifer job redrive --response-status 401 --header 'Authorization: Bearer ...'
   aquifer job redrive --webhook-only --webhook rejected --receiver app.example.com

@@ -19,10 +19,11 @@ import (
 // statusRows caps the targets that the status shows, and the keys and the backends of each route.
 const statusRows = 10
 
-// statusCommand shows what a node is doing.
+// statusCommand shows what a node and its region are doing.
 type statusCommand struct {
 	User nonEmpty `help:"Count only this tenant's calls to routes, which needs no admin token." placeholder:"NAME"`
 	JSON bool     `name:"json" help:"Print the node's health, totals, targets, routes and traffic as JSON."`
+	viewFlags
 	nodeFlags
 }
 
@@ -47,10 +48,14 @@ func (c *statusCommand) Run(p *process, node *client.Client) error {
 	case err != nil:
 		return c.explain(err)
 	case c.JSON:
-		return printJSON(p.stdout, s, jsontext.Multiline(true))
+		err = printJSON(p.stdout, s, jsontext.Multiline(true))
+	default:
+		_, err = io.WriteString(p.stdout, s.format(c.url()))
 	}
-	_, err = io.WriteString(p.stdout, s.format(c.url()))
-	return err
+	if err != nil || s.Stats.Time == 0 {
+		return err
+	}
+	return c.checkComplete(p.stderr, c.scope(c.JSON), s.Stats.Coverage, s.Stats.MissingNodes)
 }
 
 func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io.Writer) (s nodeStatus, err error) {
@@ -63,9 +68,12 @@ func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io
 			s.NotReady = rejected.Fault.Detail
 		}
 	}
-	s.Stats, err = node.Stats(ctx)
+	s.Stats, err = node.StatsIn(ctx, c.scope(c.JSON))
 	if err == nil {
-		s.Targets, err = node.Targets(ctx)
+		var report client.TargetReport
+		report, err = node.TargetsIn(ctx, c.scope(c.JSON))
+		s.Targets = report.Targets
+		s.Stats.MissingNodes = slices.Compact(slices.Sorted(slices.Values(append(s.Stats.MissingNodes, report.MissingNodes...))))
 	}
 	if err == nil {
 		s.Faults, s.Outages, err = readFaults(ctx, node)
@@ -112,8 +120,14 @@ func (s nodeStatus) format(base string) string {
 	} else {
 		row("node", "%s, up %s", state, (time.Duration(stats.Time-stats.StartedAt) * time.Millisecond).Round(time.Second))
 		row("console", "%s/console/", base)
-		row("jobs", "%d unfinished, %d in flight, %d delayed, %d accepted since the start", stats.Backlog, stats.InFlight, stats.Delayed, stats.Accepted)
-		row("failures", "%s", formatFailures(stats))
+		here := ""
+		if covered := formatCoverage(stats.Coverage); covered != "" {
+			row("covers", "%s", covered)
+			here = " at this node"
+		}
+		row("jobs", "%d unfinished, %d in flight, %d delayed, %d accepted%s since the start",
+			stats.Backlog, stats.InFlight, stats.Delayed, stats.Accepted, here)
+		row("failures", "%s%s", formatFailures(stats), here)
 		row("webhooks", "%d pending", stats.PendingWebhooks)
 	}
 	if ws := s.Health.WebSocket; ws != (client.WebSockets{}) {
@@ -140,16 +154,20 @@ func (s nodeStatus) format(base string) string {
 	for _, r := range s.Routes {
 		row("route", "%s/via/%s to %s", base, printable(r.Name), formatRouteTarget(r))
 	}
-	if busy := busyTargets(s.Targets); len(busy) > 0 {
-		b.WriteString("\n")
-		_ = printTargets(&b, busy[:min(len(busy), statusRows)]) // a Builder never fails
-		if len(busy) > statusRows {
-			fmt.Fprintf(&b, "and %d more; see aquifer targets\n", len(busy)-statusRows)
-		}
-	}
+	printBusyTargets(&b, busyTargets(s.Targets))
 	printRouteKeys(&b, s.Routes)
 	printBackends(&b, s.Routes)
 	return b.String()
+}
+
+func printBusyTargets(b *strings.Builder, busy []client.Target) {
+	if len(busy) > 0 {
+		b.WriteString("\n")
+		_ = printTargets(b, busy[:min(len(busy), statusRows)]) // a Builder never fails
+	}
+	if len(busy) > statusRows {
+		fmt.Fprintf(b, "and %d more; see aquifer targets\n", len(busy)-statusRows)
+	}
 }
 
 func formatRouteTarget(r client.Route) string {
@@ -186,7 +204,7 @@ func formatUsage(used, limit int64) string {
 
 // busyTargets returns the targets that have unfinished jobs or are paused, the largest backlog first.
 func busyTargets(all []client.Target) []client.Target {
-	busy := slices.DeleteFunc(slices.Clone(all), func(t client.Target) bool { return t.Backlog == 0 && t.State != "paused" })
+	busy := slices.DeleteFunc(slices.Clone(all), func(t client.Target) bool { return t.Backlog+t.PausedNodes == 0 && t.State != "paused" })
 	slices.SortStableFunc(busy, func(a, b client.Target) int { return cmp.Compare(b.Backlog, a.Backlog) })
 	return busy
 }
@@ -237,7 +255,7 @@ func compareRemaining(a, b client.Quota) int {
 func (*statusCommand) examples() string {
 	return `Examples:
   aquifer status
-  watch aquifer status
+  watch aquifer status --fleet
   aquifer status --json | jq .stats.backlog
 
 The status opens with the faults that aquifer fleet shows. Then comes the state of each busy route in
@@ -249,8 +267,8 @@ has tokens.
   COST, WAIT  the mean time of a request at the backend, and in the queue
   GAVE UP     clients that left after at least a second without a response
 
-The rest describes one node: the targets that have unfinished jobs or are paused, each route's calls
-by API key and model, and its backends.
+Unfinished jobs, pending webhooks and the busy or paused targets are sums over the region. The rest
+describes one node, including each route's calls by API key and model, and its backends.
 
   MODEL       the model, or the path of a call that names none
   FAILED      calls without a result, including those that the node rejected at a user's limit

@@ -30,20 +30,30 @@ type targetFlags struct {
 }
 
 // targetsListCommand lists targets.
-type targetsListCommand struct{ targetFlags }
+type targetsListCommand struct {
+	viewFlags
+	targetFlags
+}
 
 func (c *targetsListCommand) Run(p *process, node *client.Client) error {
-	list, err := node.ListTargets(context.Background())
+	scope := c.scope(c.JSON)
+	report, err := node.TargetsIn(context.Background(), scope)
 	if err != nil {
 		return c.explain(err)
 	}
-	if len(list.Targets)+len(list.Backends) == 0 && !c.JSON {
-		_, _ = fmt.Fprintln(p.stderr, "no targets yet")
+	list := client.TargetList{Targets: report.Targets}
+	if !c.JSON { // each line of JSON is a target
+		if list.Backends = report.Backends; len(list.Targets)+len(list.Backends) == 0 {
+			_, _ = fmt.Fprintln(p.stderr, "no targets yet")
+		}
 	}
-	if c.JSON { // each line is a target
-		return c.print(p.stdout, list.Targets)
+	if err := c.printList(p, list); err != nil {
+		return err
 	}
-	return c.printList(p, list)
+	if covered := formatCoverage(report.Coverage); covered != "" && !c.JSON {
+		_, _ = fmt.Fprintln(p.stderr, "covers", covered)
+	}
+	return c.checkComplete(p.stderr, scope, report.Coverage, report.MissingNodes)
 }
 
 // printList prints targets, and then backends.
@@ -93,7 +103,11 @@ func printTargets(out io.Writer, targets []client.Target) error {
 	_, _ = fmt.Fprintln(w, "HOST\tSTATE\tBACKLOG\tIN FLIGHT\tRATE\tLIMITED BY\tDRAIN") // tabwriter buffers until Flush
 	for _, t := range targets {
 		rate, source := formatLimit(t)
-		_, _ = fmt.Fprintf(w, "%s\t%s\t%d\t%d of %.0f\t%s\t%s\t%s\n", printable(t.Host), printable(t.State), t.Backlog,
+		state := printable(t.State)
+		if t.State != "paused" && t.PausedNodes > 0 {
+			state = "paused on " + plural(t.PausedNodes, "node")
+		}
+		_, _ = fmt.Fprintf(w, "%s\t%s\t%d\t%d of %.0f\t%s\t%s\t%s\n", printable(t.Host), state, t.Backlog,
 			t.InFlight, t.MaxConcurrent.Effective, rate, source, formatDrain(t.DrainMS, t.Bottleneck))
 	}
 	if i := slices.IndexFunc(targets, waitsLongAtDefaults); i >= 0 {
@@ -194,8 +208,10 @@ func formatRate(rate float64) string {
 func (*targetsListCommand) examples() string {
 	return `Examples:
   aquifer targets
+  aquifer targets --fleet
   aquifer targets --json | jq -r 'select(.backlog > 0) | .host'
 
+The table adds up the nodes of the region: their backlogs, and the limits of those that have one.
 RATE and LIMITED BY show the limit that delays the waiting jobs, and DRAIN the time until the last starts.
 A target appears with its first job or call, and stays for at least an hour after its last.
 

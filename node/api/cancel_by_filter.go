@@ -11,29 +11,26 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // cancelParallelism is the number of jobs that one request cancels at a time, so that they share a disk sync.
 const cancelParallelism = 64
 
-// cancelPage is the response to POST /jobs/cancel. An empty page may still have a cursor.
-type cancelPage struct {
-	Cancelled []string `json:"cancelled"`
-	// WebhooksQueued counts the webhooks that report these cancellations.
-	WebhooksQueued int `json:"webhooks_queued,omitzero"`
-	pageEnd
-}
-
 // cancelByFilter serves POST /jobs/cancel, which cancels one page of the unfinished jobs that match a filter. If a job cannot be
 // cancelled now, the cursor leads to that job, or its rejection is the response if no other job was cancelled.
 //
 // With webhook=pending, it drops the pending webhooks of finished jobs instead.
 func (h *handler) cancelByFilter(w http.ResponseWriter, r *http.Request) int {
-	filter, err := cancelFilterOf(r)
+	filter, err := h.cancelFilterOf(r)
 	if err != nil {
 		return h.fail(w, r, err)
 	}
+	return h.applyChange(w, r, change{filter: filter, empty: changePage{Cancelled: []string{}}, serve: h.cancelPage})
+}
+
+func (h *handler) cancelPage(w http.ResponseWriter, r *http.Request, filter jobFilter) int {
 	found, err := h.selectJobs(r.Context(), filter)
 	if err != nil {
 		return h.fail(w, r, err)
@@ -56,7 +53,7 @@ func (h *handler) cancelByFilter(w http.ResponseWriter, r *http.Request) int {
 		}
 		found.next = cursorAt(found.jobs[rejected].id)
 	}
-	return writeJSON(w, http.StatusOK, cancelPage{cancelled, webhooks, found.end()})
+	return writeJSON(w, http.StatusOK, changePage{Cancelled: cancelled, WebhooksQueued: webhooks, pageEnd: found.end()})
 }
 
 // cancelAll cancels the parked jobs first, because the end of the job ahead of them would start them.
@@ -84,7 +81,7 @@ func (h *handler) cancelAll(r *http.Request, jobs []selected, drops bool) []jobO
 }
 
 // cancelFilterOf reads the filter from the query string, and confines it to the user of a user token.
-func cancelFilterOf(r *http.Request) (jobFilter, error) {
+func (h *handler) cancelFilterOf(r *http.Request) (jobFilter, error) {
 	if n, _ := io.ReadFull(r.Body, make([]byte, 1)); n > 0 {
 		return jobFilter{}, fault.New(fault.Invalid, "the filter must be in the query string, such as ?user_id=alice, and the body must be empty")
 	}
@@ -108,7 +105,7 @@ func cancelFilterOf(r *http.Request) (jobFilter, error) {
 	} else {
 		params.Set("status", string(job.Queued))
 	}
-	return filterOf(params, maxLimit, scopeCluster)
+	return h.filterOf(params, maxLimit, fanout.Region)
 }
 
 func dropsWebhooks(params url.Values) bool {

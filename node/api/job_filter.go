@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -19,7 +20,7 @@ const (
 	maxLimit     = 200
 )
 
-// The values of the parameter scope.
+// The values of the parameter scope. Peers get scopeCluster for fanout.Region, because earlier releases know only that name.
 const (
 	scopeNode    = "node"
 	scopeCluster = "cluster"
@@ -45,8 +46,10 @@ type jobFilter struct {
 	// query is the part that the store applies. The rest is not in store.Query, because a custom store would ignore new fields.
 	query store.Query
 	conditions
-	cluster  bool // select the jobs of every node
-	fromPeer bool // the sender follows the jobs that have left a region
+	scope fanout.Scope
+	// onlyHeld leaves out the jobs that have moved to other regions, because the sender asks those too.
+	onlyHeld    bool
+	fleetCursor fleetCursor // zero unless the request continues a change with the scope Fleet
 	// params is the filter as a query string, for the other nodes.
 	params url.Values
 }
@@ -82,21 +85,32 @@ func paramsOf(raw string, known ...string) (url.Values, error) {
 }
 
 // filterOf builds a filter from parsed parameters. limit and scope apply if the parameters have none.
-func filterOf(params url.Values, limit int, scope string) (f jobFilter, err error) {
+func (h *handler) filterOf(params url.Values, limit int, scope fanout.Scope) (f jobFilter, err error) {
+	if f.scope, err = fanout.ParseScope(params.Get("scope"), scope); err != nil {
+		return f, err
+	}
+	if f.scope == fanout.Fleet && (h.Regions == nil || h.Peers == nil) {
+		f.scope = fanout.Region
+	}
+	if cursor, ok := parseFleetCursor(params.Get("cursor")); ok && f.scope == fanout.Fleet {
+		f.fleetCursor = cursor
+		params.Del("cursor")
+	}
 	if f.query, err = storeQueryOf(params, limit); err != nil {
 		return f, err
 	}
 	if f.conditions, err = conditionsOf(params); err != nil {
 		return f, err
 	}
-	scope = cmp.Or(params.Get("scope"), scope)
-	if scope != scopeNode && scope != scopeCluster {
-		return f, fault.New(fault.Invalid, "scope must be %s or %s, got %q", scopeNode, scopeCluster, scope)
-	}
-	f.cluster, f.params = scope == scopeCluster, maps.Clone(params)
+	f.params = maps.Clone(params)
 	f.params.Del("scope")
 	f.params.Set("limit", strconv.Itoa(f.query.Limit))
 	return f, nil
+}
+
+// wantsFinished reports whether the filter asks for finished jobs, so that a node which has stopped with only results counts.
+func (f jobFilter) wantsFinished() bool {
+	return f.query.Webhook != job.WebhookPending && f.query.Status != job.Queued && (f.query.Status != "" || f.query.Webhook != "")
 }
 
 func storeQueryOf(params url.Values, limit int) (q store.Query, err error) {

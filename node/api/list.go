@@ -5,6 +5,8 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -27,6 +29,8 @@ type peerPage struct {
 type pageEnd struct {
 	NextCursor   string        `json:"next_cursor,omitempty"`
 	SkippedNodes []skippedNode `json:"skipped_nodes,omitempty"`
+	// LeftOut names the nodes and regions that are outside the scope.
+	LeftOut []string `json:"left_out,omitempty"`
 }
 
 // selection is one page of the jobs that match a filter, from newest to oldest.
@@ -34,6 +38,7 @@ type selection struct {
 	jobs    []selected
 	next    job.ID // the last job that the page covers, or zero on the last page
 	skipped []skippedNode
+	leftOut []string
 	moving  bool // a job may have just gone to another member
 }
 
@@ -44,7 +49,7 @@ type selected struct {
 }
 
 func (s selection) end() pageEnd {
-	end := pageEnd{SkippedNodes: s.skipped}
+	end := pageEnd{SkippedNodes: s.skipped, LeftOut: s.leftOut}
 	if !s.next.IsZero() {
 		end.NextCursor = cursorOf(s.next)
 	}
@@ -64,11 +69,14 @@ func (h *handler) list(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	filter, err := filterOf(params, defaultLimit, scopeNode)
+	filter, err := h.filterOf(params, defaultLimit, fanout.Node)
+	if err == nil && filter.fleetCursor.Regions != nil {
+		err = fault.New(fault.Invalid, "cursor must be the next_cursor of a list, got that of a change")
+	}
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	_, filter.fromPeer = cluster.HopOf(r)
+	_, filter.onlyHeld = cluster.HopOf(r)
 	found, err := h.selectJobs(r.Context(), filter)
 	if err != nil {
 		return h.fail(w, r, err)
@@ -77,31 +85,31 @@ func (h *handler) list(w http.ResponseWriter, r *http.Request) int {
 	for i, j := range found.jobs {
 		body.Jobs[i] = j.summary
 	}
-	return writeJSON(w, http.StatusOK, peerPage{body, found.moving && filter.fromPeer})
+	return writeJSON(w, http.StatusOK, peerPage{body, found.moving && filter.onlyHeld})
 }
 
 // selectJobs returns the next page of the jobs that match a filter.
 func (h *handler) selectJobs(ctx context.Context, f jobFilter) (selection, error) {
-	found, err := h.selectInRegion(ctx, f)
-	if err != nil {
-		return found, err
-	}
-	return h.withMovedJobs(ctx, f, found), nil
-}
-
-// selectInRegion is selectJobs without the jobs that have left the region.
-func (h *handler) selectInRegion(ctx context.Context, f jobFilter) (selection, error) {
-	if peers, ok := h.Cluster.(peerLister); ok && f.cluster {
-		found, err := h.selectInCluster(ctx, peers, f)
-		if err != nil || !found.moving {
-			return found, err
+	if members, ok := h.Cluster.(interface{ Ready() error }); ok && f.scope != fanout.Node {
+		if err := members.Ready(); err != nil {
+			return selection{}, err
 		}
-		// A job reaches its new node before it leaves the old one, so two searches cannot both miss it.
-		again, err := h.selectInCluster(ctx, peers, f)
-		found.skipped = nil
-		return mergePages([]selection{again, found}, f.query.Limit), err
 	}
-	return h.selectLocal(ctx, f)
+	found, err := h.selectInScope(ctx, f)
+	if err == nil && f.scope != fanout.Node && (found.moving || f.scope == fanout.Fleet && h.mayMissMovingJob()) {
+		// A job reaches its new node before it leaves the old one, so two searches cannot both miss it.
+		var again selection
+		again, err = h.selectInScope(ctx, f)
+		found.skipped = nil
+		found = mergePages([]selection{again, found}, f.query.Limit)
+	}
+	if err == nil && f.scope == fanout.Region && !f.onlyHeld {
+		found = h.withMovedJobs(ctx, f, found)
+	}
+	if !f.onlyHeld {
+		found.leftOut = h.Peers.LeftOut(f.scope)
+	}
+	return found, err
 }
 
 // selectLocal is selectJobs for the jobs of this node.

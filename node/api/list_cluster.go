@@ -3,46 +3,22 @@ package api
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
-	"net/http"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-const (
-	// peerListTimeout is how long a page waits for a peer.
-	peerListTimeout = 5 * time.Second
-	// maxPeerPageBytes limits a peer's page, whose jobs may have long URLs.
-	maxPeerPageBytes = 32 << 20
-)
-
-// errOlderRelease is why a peer rejects a valid filter. Every release rejects a parameter that it does not know, so no node applies
-// only a part of a filter.
-var errOlderRelease = errors.New("it runs an older release, which does not support this filter")
-
-// peerLister is an optional interface of a Cluster.
-type peerLister interface {
-	// Ready returns a fault until the node knows its cluster.
-	Ready() error
-	// PeerIDs returns the IDs of the other nodes.
-	PeerIDs() []string
-	// Get sends a GET for path to one of them, and returns the result of read for the response.
-	Get(ctx context.Context, id, path string, read func(status int, body io.Reader) error) error
-}
+// peerListTimeout is how long a page waits for a peer.
+const peerListTimeout = 5 * time.Second
 
 // absenceTracker is an optional interface of a Cluster.
 type absenceTracker interface {
 	PeerIDs() []string
 	// Away returns the members, other than the present ones, that may have unfinished work, or with results any job.
 	Away(ctx context.Context, present []string, results bool) []string
-	// Cleared reports whether a member that does not respond is known to have no job.
-	Cleared(id string) bool
 }
 
 // skippedNode is a node whose jobs a page lacks.
@@ -52,60 +28,35 @@ type skippedNode struct {
 	Away   bool   `json:"away,omitzero"`
 }
 
-// selectInCluster is selectJobs for the jobs of every node. It skips and reports a peer that fails, because one dead node must not
-// keep a user from cancelling the jobs of the others.
-func (h *handler) selectInCluster(ctx context.Context, peers peerLister, f jobFilter) (selection, error) {
-	if err := peers.Ready(); err != nil {
-		return selection{}, err
+// skippedOf describes missing nodes and regions. A region that does not respond counts as away, because it may be lost.
+func skippedOf(missing []fanout.Missing) (skipped []skippedNode) {
+	for _, m := range missing {
+		silentRegion := m.Region != "" && !errors.Is(m.Err, errOlderRelease) && !errors.Is(m.Err, errRejected)
+		skipped = append(skipped, skippedNode{NodeID: m.String(), Error: m.Err.Error(), Away: silentRegion || errors.Is(m.Err, fanout.ErrAway)})
 	}
-	ids := peers.PeerIDs()
-	away, cleared := h.absentMembers(ctx, ids, f)
-	pages := make([]selection, 1+len(ids))
-	var asking sync.WaitGroup
-	for i, id := range ids {
-		asking.Go(func() {
-			found, err := selectAtPeer(ctx, peers, id, f)
-			if err != nil && !slices.Contains(cleared, id) {
-				found = selection{skipped: []skippedNode{{NodeID: id, Error: err.Error()}}}
-			}
-			pages[1+i] = found
-		})
-	}
-	var err error
-	pages[0], err = h.selectLocal(ctx, f)
-	pages[0].skipped = append(pages[0].skipped, away...)
-	asking.Wait()
-	return mergePages(pages, f.query.Limit), err
+	return skipped
 }
 
-// absentMembers returns the members that are away with jobs for a filter, and those of the listed ones that need not respond. A node
-// that has stopped with only results counts if the filter asks for finished jobs.
-func (h *handler) absentMembers(ctx context.Context, listed []string, f jobFilter) (away []skippedNode, cleared []string) {
-	t, ok := h.Cluster.(absenceTracker)
-	if !ok {
-		return nil, nil
-	}
-	finished := f.query.Webhook != job.WebhookPending && f.query.Status != job.Queued && (f.query.Status != "" || f.query.Webhook != "")
-	for _, id := range t.Away(ctx, listed, finished) {
-		away = append(away, skippedNode{NodeID: id, Error: "it is away, and may have jobs on its disk", Away: true})
-	}
-	return away, slices.DeleteFunc(slices.Clone(listed), func(id string) bool { return !t.Cleared(id) })
-}
-
-func selectAtPeer(ctx context.Context, peers peerLister, id string, f jobFilter) (found selection, err error) {
-	ctx, cancel := context.WithTimeout(ctx, peerListTimeout)
-	defer cancel()
-	var got peerPage
-	err = peers.Get(ctx, id, "/jobs?"+f.params.Encode(), func(status int, body io.Reader) error {
-		switch status {
-		case http.StatusOK:
-			return json.NewDecoder(io.LimitReader(body, maxPeerPageBytes)).Decode(&got)
-		case http.StatusBadRequest:
-			return errOlderRelease
-		default:
-			return fmt.Errorf("it responded with status %d", status)
-		}
+// selectInScope merges one page of each node in the filter's scope.
+func (h *handler) selectInScope(ctx context.Context, f jobFilter) (selection, error) {
+	path := "/jobs?" + f.params.Encode()
+	result, err := fanout.Ask(ctx, h.Peers, fanout.Request[selection]{
+		Scope: f.scope, Timeout: peerListTimeout, Results: f.wantsFinished(),
+		Self: func(ctx context.Context) (selection, error) { return h.selectLocal(ctx, f) },
+		Member: func(ctx context.Context, id string) (selection, error) {
+			return selectAtPeer(ctx, h.members(), id, path)
+		},
+		Region: func(ctx context.Context, name string) (selection, error) {
+			return selectAtPeer(ctx, h.otherRegions(), name, path+"&scope="+scopeCluster)
+		},
 	})
+	found := mergePages(result.All(), f.query.Limit)
+	found.skipped = append(found.skipped, skippedOf(result.Missing)...)
+	return found, err
+}
+
+func selectAtPeer(ctx context.Context, peers getter, id, path string) (found selection, err error) {
+	got, err := getJSON[peerPage](peers, path)(ctx, id)
 	if err != nil {
 		return found, err
 	}

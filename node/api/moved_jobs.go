@@ -12,11 +12,11 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -31,19 +31,21 @@ var errSameNodeID = errors.New("one of its nodes has the ID of a node in this re
 // moveTracker is an optional interface of a failover.
 type moveTracker interface {
 	Receivers(within time.Duration) (regions []string, acceptedBefore time.Time)
+	MovedWithin(d time.Duration) bool
 	Tags(otherRegion string) (ours, theirs map[job.NodeTag]bool)
 }
 
-// regionLister is the peerLister whose peers are the other regions.
-type regionLister struct{ exchange.Regions }
-
-func (regionLister) Ready() error { return nil }
+// regionsShareJobs reports whether two regions may have copies of the same finished job.
+func (h *handler) regionsShareJobs() bool {
+	moves, ok := h.Failover.(moveTracker)
+	return ok && moves.MovedWithin(followFilters)
+}
 
 // withMovedJobs adds to this region's page the jobs that have left it. A job reaches its new region before it leaves the old one, so
 // the other regions must be asked last.
 func (h *handler) withMovedJobs(ctx context.Context, f jobFilter, own selection) selection {
 	moves, ok := h.Failover.(moveTracker)
-	if !ok || !f.cluster || f.fromPeer {
+	if !ok {
 		return own
 	}
 	regions, acceptedBefore := moves.Receivers(followFilters)
@@ -58,17 +60,18 @@ func (h *handler) withMovedJobs(ctx context.Context, f jobFilter, own selection)
 		binary.BigEndian.PutUint64(first[:], uint64(acceptedBefore.UnixMilli())<<16) // an ID starts with 48 bits of its time
 		f.params.Set("cursor", cursorOf(first))
 	}
-	pages := make([]selection, len(regions))
-	var asking sync.WaitGroup
-	for i, region := range regions {
-		asking.Go(func() { pages[i] = h.selectMovedTo(ctx, moves, region, f) })
-	}
-	asking.Wait()
-	return mergePages(append([]selection{own}, pages...), f.query.Limit)
+	ctx, cancel := context.WithTimeout(ctx, peerListTimeout)
+	defer cancel()
+	var result fanout.Result[selection]
+	result.Self = own
+	result.Regions, _ = exchange.AskAll(exchange.List{IDs: regions}, func(region string) (selection, error) {
+		return h.selectMovedTo(ctx, moves, region, f), nil
+	})
+	return mergePages(result.All(), f.query.Limit)
 }
 
 func (h *handler) selectMovedTo(ctx context.Context, moves moveTracker, region string, f jobFilter) selection {
-	found, err := selectAtPeer(ctx, regionLister{exchange.Regions{Router: h.Regions}}, region, f)
+	found, err := selectAtPeer(ctx, h.otherRegions(), region, "/jobs?"+f.params.Encode())
 	ours, theirs := moves.Tags(region)
 	found.jobs = slices.DeleteFunc(found.jobs, func(j selected) bool {
 		tag := j.id.NodeTag()
@@ -110,7 +113,7 @@ func (h *handler) movedResult(r *http.Request) (result []byte, absent []string) 
 
 // resultIn returns another region's result for a query, and the ID of its job. The ID is zero if there is none.
 func (h *handler) resultIn(ctx context.Context, region, query string) (id job.ID, result []byte, err error) {
-	err = exchange.Regions{Router: h.Regions}.Get(ctx, region, "/results?"+query, func(status int, body io.Reader) (err error) {
+	err = h.otherRegions().Get(ctx, region, "/results?"+query, func(status int, body io.Reader) (err error) {
 		var got struct {
 			JobID       string   `json:"job_id"`
 			AbsentNodes []string `json:"absent_nodes"`

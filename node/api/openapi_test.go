@@ -53,6 +53,23 @@ func openAPISchemas(t *testing.T) schemaSet {
 	return doc.Components.Schemas
 }
 
+// The three forms of a changePage.
+type (
+	cancelPage struct {
+		Cancelled      []string `json:"cancelled"`
+		WebhooksQueued int      `json:"webhooks_queued,omitzero"`
+		pageEnd
+	}
+	redrivePage struct {
+		Redriven []receipt `json:"redriven"`
+		pageEnd
+	}
+	redeliveryPage struct {
+		Queued []string `json:"queued"`
+		pageEnd
+	}
+)
+
 // The schemas have every field that the node can send, including the fields that no documented example shows.
 func TestOpenAPIDescribesEveryField(t *testing.T) {
 	schemas := openAPISchemas(t)
@@ -60,10 +77,10 @@ func TestOpenAPIDescribesEveryField(t *testing.T) {
 		"Error": {errorBody{}, alreadyFinished{}, notDirectBody{}, regionUnknown{}}, "SDKError": {sdkerror.Body{}},
 		"Receipt": {receipt{}}, "BatchResult": {batchResult{}}, "RedrivePage": {redrivePage{}}, "Redelivery": {webhookChange{}},
 		"RedeliveryPage": {redeliveryPage{}},
-		"Job":            {detail{}}, "JobPage": {page{}}, "CancelPage": {cancelPage{}}, "TargetList": {targetList{}, topTargets{}}, "Limits": {limits{}},
+		"Job":            {detail{}}, "JobPage": {page{}}, "CancelPage": {cancelPage{}}, "TargetList": {targetList{}, targetReport{}}, "Limits": {limits{}},
 		"PoolList": {PoolList{}}, "Registration": {Registration{}}, "MembershipChange": {membershipChange{}},
 		"Health": {Health{}}, "Cluster": {cluster.Status{}}, "DrainHealth": {drain.View{}},
-		"Readiness": {readiness{}}, "Stats": {Stats{}}, "StatsHistory": {statsSamples{}},
+		"Readiness": {readiness{}}, "Stats": {statsReport{}}, "StatsHistory": {statsSamples{}},
 		"RouteList": {routeList{}}, "Owner": {Owner{}}, "FileBatch": {batchwire.Batch{}},
 		"L8Metadata": {l8.Metadata{}}, "L8Challenge": {l8.Challenge{}}, "L8ChallengeResponse": {l8.ChallengeResponse{}},
 		"ProxyFallbackEvent": {events.ProxyFallbackData{}}, "ReroutedEvent": {events.ReroutedData{}},

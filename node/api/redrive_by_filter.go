@@ -11,21 +11,16 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
-
-// redrivePage is the response to POST /jobs/redrive. An empty page may still have a cursor.
-type redrivePage struct {
-	Redriven []receipt `json:"redriven"`
-	pageEnd
-}
 
 // redriveByFilter serves POST /jobs/redrive, which redrives one page of the jobs that match a filter, from newest to oldest. It
 // stops at the first job that is rejected. The cursor then leads to that job, or its rejection is the response if it was the first.
 //
 // Jobs with an order key go from oldest to newest instead. The cursor stays at the first page that has one until all are redriven.
 func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
-	filter, err := redriveFilterOf(r)
+	filter, err := h.redriveFilterOf(r)
 	if err != nil {
 		return h.fail(w, r, err)
 	}
@@ -33,6 +28,11 @@ func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
+	serve := func(w http.ResponseWriter, r *http.Request, f jobFilter) int { return h.redrivePage(w, r, f, d) }
+	return h.applyChange(w, r, change{filter: filter, body: d.raw, empty: changePage{Redriven: []receipt{}}, serve: serve})
+}
+
+func (h *handler) redrivePage(w http.ResponseWriter, r *http.Request, filter jobFilter, d redriveRequest) int {
 	select {
 	case h.redriving <- struct{}{}:
 		defer func() { <-h.redriving }()
@@ -66,7 +66,7 @@ func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
 		}
 		redriven = append(redriven, got)
 	}
-	return writeJSON(w, http.StatusOK, redrivePage{redriven, found.end()})
+	return writeJSON(w, http.StatusOK, changePage{Redriven: redriven, pageEnd: found.end()})
 }
 
 // redrivePlan lists the jobs with an order key that the latest redrive has left, oldest first. Stores list the newest first, so
@@ -81,7 +81,7 @@ type redrivePlan struct {
 func (h *handler) planRedrive(ctx context.Context, f jobFilter, page selection) (err error) {
 	planned := h.redrivePlan.filter
 	sameJobs := f.query == planned.query && f.conditions == planned.conditions
-	if sameJobs && f.cluster == planned.cluster {
+	if sameJobs && f.scope == planned.scope {
 		return nil
 	}
 	h.redrivePlan = redrivePlan{}
@@ -130,7 +130,7 @@ func (h *handler) toRedrive(ctx context.Context, page selection) iter.Seq2[job.I
 }
 
 // redriveFilterOf reads the filter from the query string. Without status and response_status, it selects only failed jobs.
-func redriveFilterOf(r *http.Request) (jobFilter, error) {
+func (h *handler) redriveFilterOf(r *http.Request) (jobFilter, error) {
 	params, err := paramsOf(r.URL.RawQuery, filterParams()...)
 	switch {
 	case err != nil:
@@ -143,5 +143,5 @@ func redriveFilterOf(r *http.Request) (jobFilter, error) {
 	if !params.Has("redrivable") {
 		params.Set("redrivable", "true")
 	}
-	return filterOf(params, maxLimit, scopeNode)
+	return h.filterOf(params, maxLimit, fanout.Node)
 }

@@ -3,6 +3,8 @@ package api
 import (
 	"net/http"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
 
 // Stats is the body of GET /stats: the node's totals, which take constant time to read. Times are Unix ms.
@@ -26,10 +28,30 @@ type Stats struct {
 	Cancelled int64 `json:"cancelled"` // jobs that were cancelled
 }
 
+// statsReport is the body of GET /stats. With a scope, the numbers of unfinished jobs and webhooks are sums. The counters stay
+// those of this node, because their sum would fall whenever a node stops.
+type statsReport struct {
+	Stats
+	MissingNodes []string `json:"missing_nodes,omitempty"`
+	coverage
+}
+
 // stats serves GET /stats.
-func (h *handler) stats(w http.ResponseWriter, _ *http.Request) int {
-	s := h.Stats()
+func (h *handler) stats(w http.ResponseWriter, r *http.Request) int {
+	scope, err := fanout.ParseScope(r.URL.Query().Get("scope"), "")
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	s := statsReport{Stats: h.Stats()}
 	s.Time, s.Draining = time.Now().UnixMilli(), h.Draining()
+	if scope != "" {
+		var parts []statsReport
+		parts, s.coverage, s.MissingNodes = gather(r.Context(), h, scope, "/stats?", s)
+		for _, p := range parts[1:] {
+			s.Backlog, s.Delayed, s.InFlight = s.Backlog+p.Backlog, s.Delayed+p.Delayed, s.InFlight+p.InFlight
+			s.PendingWebhooks, s.MissingNodes = s.PendingWebhooks+p.PendingWebhooks, append(s.MissingNodes, p.MissingNodes...)
+		}
+	}
 	return writeJSON(w, http.StatusOK, s)
 }
 

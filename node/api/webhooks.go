@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -107,12 +108,6 @@ func (d redriveRequest) editWebhook(q *job.Request) error {
 	return d.confine(q)
 }
 
-// redeliveryPage is the response to POST /webhooks/redrive. An empty page may still have a cursor.
-type redeliveryPage struct {
-	Queued []string `json:"queued"`
-	pageEnd
-}
-
 // redeliverByFilter serves POST /webhooks/redrive, which redelivers the webhooks of one page of jobs. It stops at a rejection as
 // redriveByFilter does. A delivery in flight counts as one if it would miss the new headers.
 func (h *handler) redeliverByFilter(w http.ResponseWriter, r *http.Request) int {
@@ -120,10 +115,15 @@ func (h *handler) redeliverByFilter(w http.ResponseWriter, r *http.Request) int 
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	filter, err := redeliveryFilterOf(r, d.changes)
+	filter, err := h.redeliveryFilterOf(r, d.changes)
 	if err != nil {
 		return h.fail(w, r, err)
 	}
+	serve := func(w http.ResponseWriter, r *http.Request, f jobFilter) int { return h.redeliverPage(w, r, f, d) }
+	return h.applyChange(w, r, change{filter: filter, body: d.raw, empty: changePage{Queued: []string{}}, serve: serve})
+}
+
+func (h *handler) redeliverPage(w http.ResponseWriter, r *http.Request, filter jobFilter, d redriveRequest) int {
 	found, err := h.selectJobs(r.Context(), filter)
 	if err != nil {
 		return h.fail(w, r, err)
@@ -137,17 +137,17 @@ func (h *handler) redeliverByFilter(w http.ResponseWriter, r *http.Request) int 
 		case o.movedOn() && !missesHeaders:
 		case len(queued) > 0:
 			found.next = cursorAt(j.id)
-			return writeJSON(w, http.StatusOK, redeliveryPage{queued, found.end()})
+			return writeJSON(w, http.StatusOK, changePage{Queued: queued, pageEnd: found.end()})
 		case missesHeaders:
 			return h.fail(w, r, fault.New(fault.Unavailable, "the delivery of job %s is in flight with its old headers", j.id))
 		default:
 			return o.relay(w)
 		}
 	}
-	return writeJSON(w, http.StatusOK, redeliveryPage{queued, found.end()})
+	return writeJSON(w, http.StatusOK, changePage{Queued: queued, pageEnd: found.end()})
 }
 
-func redeliveryFilterOf(r *http.Request, changes job.HeaderChanges) (jobFilter, error) {
+func (h *handler) redeliveryFilterOf(r *http.Request, changes job.HeaderChanges) (jobFilter, error) {
 	params, err := paramsOf(r.URL.RawQuery, filterParams()...)
 	switch state, receiver := job.WebhookState(params.Get("webhook")), params.Get("receiver"); {
 	case err != nil:
@@ -159,5 +159,5 @@ func redeliveryFilterOf(r *http.Request, changes job.HeaderChanges) (jobFilter, 
 	case state == job.WebhookPending && receiver == "":
 		params.Set("receiver", anyReceiver)
 	}
-	return filterOf(params, maxLimit, scopeCluster)
+	return h.filterOf(params, maxLimit, fanout.Region)
 }

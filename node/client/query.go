@@ -17,10 +17,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// The values of Query.Scope.
+// The values of Query.Scope, besides ScopeRegion and ScopeFleet.
 const (
 	ScopeNode    = "node"    // the jobs of the node that gets the request
-	ScopeCluster = "cluster" // the jobs of every node of its cluster
+	ScopeCluster = "cluster" // the same as ScopeRegion
 )
 
 // Query selects jobs to list, cancel or redrive. Zero fields select everything.
@@ -38,16 +38,21 @@ type Query struct {
 	OrderKey       string
 	// Since and Until bound the time at which a job finished or, while it is unfinished, was accepted. Until is exclusive.
 	Since, Until time.Time
-	// Scope is ScopeNode or ScopeCluster. The default is ScopeNode for List, and ScopeCluster for the other methods.
+	// Scope is ScopeNode, ScopeRegion or ScopeFleet. The default is ScopeNode for List, and ScopeRegion for the other methods.
 	Scope string
 	// All confirms that CancelMatching may cancel every unfinished job. Without it, the node rejects a query that selects them all.
 	All bool
 	// Receiver is the host[:port] of the webhook URL.
 	Receiver string
+	// LeftOut, unless it is nil, is set to the nodes and regions outside the scope. A region's name follows the word "region".
+	LeftOut *[]string
 }
 
 // params returns the query string for a route. It omits the route's default scope, because a v0.3.0 node rejects that parameter.
 func (q Query) params(routeScope string) url.Values {
+	if q.Scope == ScopeRegion {
+		q.Scope = ScopeCluster // earlier releases know only this name
+	}
 	if q.Scope == routeScope {
 		q.Scope = ""
 	}
@@ -68,9 +73,9 @@ func (q Query) params(routeScope string) url.Values {
 
 // SkippedNodesError ends an iteration that has not covered the jobs of every node. The results before it are valid.
 type SkippedNodesError struct {
-	// Nodes maps the ID of each such node to the reason.
+	// Nodes maps the ID of each such node, or "region NAME", to the reason.
 	Nodes map[string]string
-	// Away means that one of them has left its cluster, so that a retry fails too until that node returns or is cleared.
+	// Away means that one of them has left its cluster or is a lost region, so that a retry fails too until it returns or is cleared.
 	Away bool
 }
 
@@ -79,7 +84,7 @@ func (e *SkippedNodesError) Error() string {
 	var parts []string
 	for _, id := range slices.Sorted(maps.Keys(e.Nodes)) {
 		name := id
-		if !strings.HasPrefix(id, "region ") {
+		if !strings.Contains(id, " ") {
 			name = "node " + id
 		}
 		parts = append(parts, fmt.Sprintf("the jobs of %s were skipped: %s", name, e.Nodes[id]))
@@ -91,7 +96,7 @@ func (e *SkippedNodesError) Error() string {
 // headers, attempts or result.
 func (c *Client) List(ctx context.Context, q Query) iter.Seq2[Job, error] {
 	list := request{method: http.MethodGet, path: "/jobs", query: q.params(ScopeNode)}
-	return untilError(paginate(ctx, c, list, func(p page) []Job { return p.Jobs }))
+	return untilError(paginate(ctx, c, list, q.LeftOut, func(p page) []Job { return p.Jobs }))
 }
 
 // CancelMatching cancels the unfinished jobs that match q as the caller iterates, and yields their IDs. If q.Webhook is
@@ -112,7 +117,8 @@ func (c *Client) CancelMatchingFunc(ctx context.Context, q Query, queued func(we
 	if q.All {
 		params.Set("all", "true")
 	}
-	return paginate(ctx, c, request{method: http.MethodPost, path: "/jobs/cancel", query: params}, func(p page) []string {
+	cancel := request{method: http.MethodPost, path: "/jobs/cancel", query: params}
+	return paginate(ctx, c, cancel, q.LeftOut, func(p page) []string {
 		queued(p.Webhooks)
 		return p.Cancelled
 	})
@@ -124,7 +130,7 @@ func (c *Client) CancelMatchingFunc(ctx context.Context, q Query, queued func(we
 func (c *Client) RedriveMatching(ctx context.Context, q Query, changes HeaderChanges) iter.Seq2[Receipt, error] {
 	q.Scope = cmp.Or(q.Scope, ScopeCluster)
 	redrive := request{method: http.MethodPost, path: "/jobs/redrive", query: q.params(ScopeNode), body: changes.body()}
-	return paginate(ctx, c, redrive, func(p page) []Receipt { return p.Redriven })
+	return paginate(ctx, c, redrive, q.LeftOut, func(p page) []Receipt { return p.Redriven })
 }
 
 // page is a page of a list, a cancellation or a redrive.
@@ -135,6 +141,7 @@ type page struct {
 	Queued       []string  `json:"queued"`
 	Webhooks     int       `json:"webhooks_queued"`
 	NextCursor   string    `json:"next_cursor"`
+	LeftOut      []string  `json:"left_out"`
 	SkippedNodes []struct {
 		NodeID string `json:"node_id"`
 		Error  string `json:"error"`
@@ -148,7 +155,7 @@ func (p *page) valid() bool {
 
 // paginate yields the items of each page. If the caller continues after a temporary rejection, it requests the
 // same page again.
-func paginate[T any](ctx context.Context, c *Client, first request, items func(page) []T) iter.Seq2[T, error] {
+func paginate[T any](ctx context.Context, c *Client, first request, leftOut *[]string, items func(page) []T) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
 		q, skipped, away := first, make(map[string]string), false
@@ -160,6 +167,9 @@ func paginate[T any](ctx context.Context, c *Client, first request, items func(p
 					return
 				}
 				continue
+			}
+			if leftOut != nil {
+				*leftOut = p.LeftOut
 			}
 			for _, item := range items(p) {
 				if !yield(item, nil) {

@@ -16,6 +16,8 @@ type Target struct {
 	Override      *Override `json:"ordered,omitzero"` // nil without one
 	Backlog       int       `json:"backlog"`          // unfinished jobs
 	InFlight      int       `json:"in_flight"`
+	// PausedNodes counts the nodes in the scope of TargetsIn that have paused the host. State is paused only if all have.
+	PausedNodes int `json:"paused_nodes,omitzero"`
 	// Bottleneck is zero unless jobs wait. DrainMS is the time until the last of them starts, and a lower bound while Bottleneck.RPS is 0.
 	Bottleneck Bottleneck `json:"bottleneck,omitzero"`
 	DrainMS    int64      `json:"drain_ms,omitzero"`
@@ -71,7 +73,7 @@ func (c *Client) LimitTarget(ctx context.Context, host string, l TargetLimits) (
 	return c.targets(ctx, request{method: http.MethodPut, path: targetPath(host) + "/limits", body: l})
 }
 
-// The scopes of SetPausedIn and LimitTargetIn, besides ScopeNode.
+// The scopes of a Query, a report and a change of a target, besides ScopeNode.
 const (
 	ScopeRegion = "region" // every node of the cluster
 	ScopeFleet  = "fleet"  // every node of every region

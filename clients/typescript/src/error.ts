@@ -17,14 +17,15 @@ export class AquiferError extends Error {
   }
 }
 
-/** A filter was applied to the jobs of only some nodes of the cluster. */
+/** A filter was applied to the jobs of only some nodes of its scope. */
 export class SkippedNodesError extends Error {
   override name = "SkippedNodesError";
-  /** The reason for each other node, by its ID. */
+  /** The reason for each other node, by its ID, and for each other region, by "region NAME". */
   readonly nodes: ReadonlyMap<string, string>;
 
   constructor(nodes: ReadonlyMap<string, string>) {
-    super([...nodes].map(([id, why]) => `the jobs of node ${id} were skipped: ${why}`).join("; "));
+    const name = (id: string) => (id.includes(" ") ? id : `node ${id}`);
+    super([...nodes].map(([id, why]) => `the jobs of ${name(id)} were skipped: ${why}`).join("; "));
     this.nodes = nodes;
   }
 }

@@ -59,8 +59,8 @@ export interface JobFilter {
   /** Bounds of the time at which a job finished or, while it is unfinished, was accepted. */
   since?: number;
   until?: number;
-  /** The default is "cluster". */
-  scope?: "cluster" | "node";
+  /** The default is "region", which "cluster" also means. */
+  scope?: "node" | "region" | "fleet" | "cluster";
   /** The size of a page. */
   limit?: number;
 }

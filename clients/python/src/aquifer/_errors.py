@@ -23,14 +23,15 @@ class APIError(Exception):
 
 
 class SkippedNodesError(Exception):
-    """A filter was applied to the jobs of only some nodes. nodes maps the ID of each other node to the reason."""
+    """A filter was applied to the jobs of only some nodes. nodes maps each other ID or "region NAME" to the reason."""
 
     def __init__(self, nodes: dict[str, str]) -> None:
         super().__init__(nodes)
         self.nodes = nodes
 
     def __str__(self) -> str:
-        return "; ".join(f"the jobs of node {node} were skipped: {why}" for node, why in self.nodes.items())
+        names = {node: node if " " in node else f"node {node}" for node in self.nodes}
+        return "; ".join(f"the jobs of {names[node]} were skipped: {why}" for node, why in self.nodes.items())
 
 
 class SessionError(Exception):

@@ -48,7 +48,7 @@ class JobFilter(TypedDict, total=False):
     receiver: str  # the host of the webhook URL
     since: int
     until: int
-    scope: Literal["cluster", "node"]  # the default is cluster
+    scope: Literal["node", "region", "fleet", "cluster"]  # the default is region, which cluster also means
     limit: int  # the size of a page
 
 

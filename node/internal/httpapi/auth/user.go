@@ -27,6 +27,14 @@ const confinedHeader = "X-Aqueduct-Confined"
 // to a route's call.
 func Confined(r *http.Request) bool { return r.Header[confinedHeader] != nil }
 
+// Confinement returns the headers that keep a request Confined at another node.
+func Confinement(r *http.Request) http.Header {
+	if Confined(r) {
+		return http.Header{confinedHeader: {"true"}}
+	}
+	return nil
+}
+
 // sessionNamespace starts the ID of every WebSocket session of a user token.
 const sessionNamespace = "user:"
 

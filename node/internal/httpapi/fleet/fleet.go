@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -23,6 +24,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/diagnosis"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
@@ -31,9 +33,7 @@ const (
 	regionPath = "/fleet/region"
 	nodePath   = "/fleet/node"
 
-	// regionTimeout exceeds nodeTimeout, so that a region with a hung node still reports its other nodes.
-	nodeTimeout   = time.Second
-	regionTimeout = nodeTimeout + 1500*time.Millisecond
+	nodeTimeout = time.Second
 
 	maxReportBytes = 8 << 20
 )
@@ -56,8 +56,7 @@ type Service struct {
 	Members  func() []cluster.Member
 	Load     func() Load
 	Draining func() bool
-	// Vanished returns the former members that have dropped out unannounced. It is nil without a cluster.
-	Vanished func() []string
+	Peers    *fanout.Peers
 	// Reload reloads this node, and Compare compares its configuration with those of the other members.
 	Reload  func(force bool) (client.Reloaded, error)
 	Compare func(context.Context) (differing, unknown []string)
@@ -109,50 +108,72 @@ func (s *Service) serveFleet(w http.ResponseWriter, r *http.Request) {
 
 // fleet asks all regions in parallel.
 func (s *Service) fleet(ctx context.Context) Report {
-	status := s.Regions.Status()
-	regions := inParallel(append(status.Regions, redirect.RegionStatus{Name: status.Self}), func(r redirect.RegionStatus) Region {
-		if r.Name == status.Self {
-			return Region{Name: r.Name, State: redirect.Live, Nodes: s.localNodes(ctx)}
-		}
-		return s.askRegion(ctx, r)
+	result, _ := fanout.Ask(ctx, s.Peers, fanout.Request[[]Node]{
+		Scope: fanout.Fleet, Timeout: nodeTimeout,
+		Self: func(ctx context.Context) ([]Node, error) { return s.localNodes(ctx), nil }, Region: s.askRegion,
 	})
-	slices.SortFunc(regions, func(a, b Region) int { return cmp.Compare(a.Name, b.Name) })
-	return Report{Self: status.Self, Regions: regions}
+	status := s.Regions.Status()
+	regions := map[string]Region{status.Self: {Name: status.Self, State: redirect.Live, Nodes: result.Self}}
+	for _, r := range status.Regions {
+		regions[r.Name] = Region{Name: r.Name, State: r.State, Nodes: result.Regions[r.Name], Error: r.Error}
+	}
+	for _, m := range result.Missing {
+		if r := regions[m.Region]; m.Region != "" {
+			regions[m.Region] = Region{Name: m.Region, State: cmp.Or(r.State, redirect.Down), Error: cmp.Or(r.Error, m.Err.Error())}
+		}
+	}
+	byName := func(a, b Region) int { return cmp.Compare(a.Name, b.Name) }
+	return Report{Self: status.Self, Regions: slices.SortedFunc(maps.Values(regions), byName)}
 }
 
-func (s *Service) askRegion(ctx context.Context, r redirect.RegionStatus) Region {
-	region := Region{Name: r.Name, State: r.State, Nodes: []Node{}, Error: r.Error}
-	if r.State != redirect.Live {
-		return region
+// statusOf returns this node's view of another region.
+func (s *Service) statusOf(region string) redirect.RegionStatus {
+	for _, r := range s.Regions.Status().Regions {
+		if r.Name == region {
+			return r
+		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, regionTimeout)
-	defer cancel()
-	var nodes []Node
-	if err := s.send(ctx, http.MethodGet, "", r.URL+regionPath, &nodes); err != nil && !errors.Is(err, errOlderRelease) {
-		region.Error = err.Error()
-	}
-	region.Nodes = append(region.Nodes, nodes...)
-	return region
+	return redirect.RegionStatus{Name: region}
 }
 
-// localNodes asks the members of this node's cluster in parallel, and returns them with this node, ordered by ID.
+// askRegion returns the nodes of a live region, or none if it runs an earlier release.
+func (s *Service) askRegion(ctx context.Context, region string) (nodes []Node, err error) {
+	if r := s.statusOf(region); r.State == redirect.Live {
+		err = s.send(ctx, http.MethodGet, "", r.URL+regionPath, &nodes)
+	}
+	if errors.Is(err, errOlderRelease) {
+		return nil, nil
+	}
+	return nodes, err
+}
+
+// localNodes returns this node and the other members of its cluster, ordered by ID.
 func (s *Service) localNodes(ctx context.Context) []Node {
-	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
-	defer cancel()
-	nodes := inParallel(s.peers(), func(m cluster.Member) Node { return s.askNode(ctx, m) })
-	nodes = append(nodes, s.self())
+	result, _ := fanout.Ask(ctx, s.Peers, fanout.Request[Node]{Scope: fanout.Region, Timeout: nodeTimeout, Member: s.askNode})
+	result.Self = s.self()
+	nodes := result.All()
+	for _, m := range result.Missing {
+		nodes = append(nodes, Node{ID: m.Node, State: down, Error: m.Err.Error()})
+	}
 	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
 	return nodes
 }
 
-func (s *Service) askNode(ctx context.Context, m cluster.Member) (node Node) {
-	switch err := s.send(ctx, http.MethodGet, m.ID, m.Address+nodePath, &node); {
-	case errors.Is(err, errOlderRelease):
-		return Node{ID: m.ID, State: live}
-	case err != nil:
-		return Node{ID: m.ID, State: down, Error: err.Error()}
+func (s *Service) askNode(ctx context.Context, id string) (node Node, err error) {
+	if err = s.send(ctx, http.MethodGet, id, s.addressOf(id)+nodePath, &node); errors.Is(err, errOlderRelease) {
+		return Node{ID: id, State: live}, nil
 	}
-	return node
+	return node, err
+}
+
+// addressOf returns the base URL of a member, or "" if it has just left.
+func (s *Service) addressOf(id string) string {
+	for _, m := range s.Members() {
+		if m.ID == id {
+			return m.Address
+		}
+	}
+	return ""
 }
 
 func (s *Service) self() Node {

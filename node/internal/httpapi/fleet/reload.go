@@ -11,10 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/redirect"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
 
 // The requests of a reload have no body: each node reads its own files.
@@ -24,7 +23,7 @@ const (
 
 	// nodeReloadTimeout covers the check of the backends. regionReloadTimeout also covers the comparison that follows.
 	nodeReloadTimeout   = 7 * time.Second
-	regionReloadTimeout = nodeReloadTimeout + 3*time.Second
+	regionReloadTimeout = nodeReloadTimeout + 2*time.Second
 )
 
 // WithForce passes a reload's parameter force, which skips the check of the backends, to serve. It rejects an invalid value.
@@ -44,26 +43,25 @@ func forceQuery(force bool) string { return "?force=" + strconv.FormatBool(force
 
 func (s *Service) serveReload(w http.ResponseWriter, r *http.Request, force bool) {
 	ctx := context.WithoutCancel(r.Context()) // a hang-up must not leave half of the fleet behind
-	var status redirect.Status
-	if s.Regions != nil {
-		status = s.Regions.Status()
-	}
-	byRegion := inParallel(append(status.Regions, redirect.RegionStatus{Name: status.Self}), func(r redirect.RegionStatus) (nodes []client.NodeReload) {
-		if r.Name == status.Self {
-			nodes = s.reloadCluster(ctx, force)
-		} else if r.State != redirect.Asleep {
-			nodes = s.reloadRegion(ctx, r, force)
-		}
-		for i := range nodes {
-			nodes[i].Region = r.Name
-		}
-		return nodes
+	result, _ := fanout.Ask(ctx, s.Peers, fanout.Request[[]client.NodeReload]{
+		Scope: fanout.Fleet, Timeout: regionReloadTimeout,
+		Self: func(ctx context.Context) ([]client.NodeReload, error) { return s.reloadCluster(ctx, force), nil },
+		Region: func(ctx context.Context, name string) ([]client.NodeReload, error) {
+			return s.reloadRegion(ctx, name, force)
+		},
 	})
-	nodes := slices.Concat(byRegion...)
-	if status.DiscoveryError != "" {
-		nodes = append(nodes, client.NodeReload{Error: "the list of regions may be incomplete: " + status.DiscoveryError})
+	result.Regions[s.Census.Region] = result.Self
+	var nodes []client.NodeReload
+	for region, outcomes := range result.Regions {
+		for _, outcome := range outcomes {
+			outcome.Region = region
+			nodes = append(nodes, outcome)
+		}
 	}
-	slices.SortFunc(nodes, func(a, b client.NodeReload) int {
+	for _, m := range result.Missing {
+		nodes = append(nodes, client.NodeReload{Region: m.Region, Error: m.Err.Error()})
+	}
+	slices.SortStableFunc(nodes, func(a, b client.NodeReload) int {
 		return cmp.Or(cmp.Compare(a.Region, b.Region), cmp.Compare(a.Node, b.Node))
 	})
 	httpjson.Write(w, http.StatusOK, client.FleetReload{Nodes: nodes})
@@ -75,32 +73,35 @@ func (s *Service) serveRegionReload(w http.ResponseWriter, r *http.Request, forc
 
 // reloadCluster reloads this node and the other members.
 func (s *Service) reloadCluster(ctx context.Context, force bool) []client.NodeReload {
-	own := make(chan client.NodeReload, 1)
-	go func() {
-		result, err := s.Reload(force)
-		own <- outcomeOf(s.NodeID, result, err)
-	}()
-	peers := slices.DeleteFunc(s.peers(), func(m cluster.Member) bool { return m.State == cluster.Offline })
-	nodes := inParallel(peers, func(m cluster.Member) client.NodeReload { return s.reloadNode(ctx, m.ID, m.Address, force) })
-	self := <-own
+	result, _ := fanout.Ask(ctx, s.Peers, fanout.Request[client.NodeReload]{
+		Scope: fanout.Region, Timeout: nodeReloadTimeout,
+		Self: func(context.Context) (client.NodeReload, error) {
+			reloaded, err := s.Reload(force)
+			return outcomeOf(s.NodeID, reloaded, err), nil
+		},
+		Member: func(ctx context.Context, id string) (client.NodeReload, error) {
+			return s.reloadNode(ctx, id, s.addressOf(id), force)
+		},
+	})
+	nodes := result.All()
 	if differing, _ := s.Compare(ctx); len(differing) > 0 {
-		self.Warnings = append(self.Warnings, "the configuration still differs from that of "+strings.Join(differing, ", "))
+		nodes[0].Warnings = append(nodes[0].Warnings, "the configuration still differs from that of "+strings.Join(differing, ", "))
 	}
-	if s.Vanished != nil {
-		for _, id := range s.Vanished() {
-			self.Warnings = append(self.Warnings, id+" has dropped out of the cluster; if it still runs, it has not reloaded")
+	for _, m := range result.Missing {
+		if errors.Is(m.Err, fanout.ErrAway) { // it reads its files when it starts
+			nodes[0].Warnings = append(nodes[0].Warnings, m.Node+" has dropped out of the cluster; if it still runs, it has not reloaded")
+		} else {
+			nodes = append(nodes, client.NodeReload{Node: m.Node, Error: m.Err.Error()})
 		}
 	}
-	return append(nodes, self)
+	return nodes
 }
 
 // reloadNode reloads the node at a base URL. id is "" if it is not known.
-func (s *Service) reloadNode(ctx context.Context, id, url string, force bool) client.NodeReload {
-	ctx, cancel := context.WithTimeout(ctx, nodeReloadTimeout)
-	defer cancel()
+func (s *Service) reloadNode(ctx context.Context, id, url string, force bool) (client.NodeReload, error) {
 	var result client.Reloaded
 	err := s.send(ctx, http.MethodPost, id, url+"/reload"+forceQuery(force), &result)
-	return outcomeOf(cmp.Or(id, result.Node), result, err)
+	return outcomeOf(cmp.Or(id, result.Node), result, err), err
 }
 
 func outcomeOf(id string, result client.Reloaded, err error) client.NodeReload {
@@ -111,16 +112,14 @@ func outcomeOf(id string, result client.Reloaded, err error) client.NodeReload {
 }
 
 // reloadRegion has one node of another region reload its cluster. It also tries a region that is down, whose nodes may only be unready.
-func (s *Service) reloadRegion(ctx context.Context, r redirect.RegionStatus, force bool) (nodes []client.NodeReload) {
-	ctx, cancel := context.WithTimeout(ctx, regionReloadTimeout)
-	defer cancel()
+func (s *Service) reloadRegion(ctx context.Context, region string, force bool) (nodes []client.NodeReload, err error) {
+	r := s.statusOf(region)
 	urls := []string{r.URL}
 	for _, n := range s.Regions.Nodes()[r.Name] {
 		if n.URL != r.URL {
 			urls = append(urls, n.URL)
 		}
 	}
-	var err error
 	for _, url := range urls {
 		if err = s.send(ctx, http.MethodPost, "", url+regionReloadPath+forceQuery(force), &nodes); err == nil {
 			break
@@ -129,13 +128,17 @@ func (s *Service) reloadRegion(ctx context.Context, r redirect.RegionStatus, for
 	expected := r.Nodes
 	switch {
 	case errors.Is(err, errOlderRelease): // such nodes reload only themselves, and a load balancer may hide some
-		nodes = inParallel(urls, func(url string) client.NodeReload { return s.reloadNode(ctx, "", url, force) })
-		expected = max(expected, len(s.askRegion(ctx, r).Nodes))
+		nodes = inParallel(urls, func(url string) client.NodeReload {
+			outcome, _ := s.reloadNode(ctx, "", url, force) // it has the error
+			return outcome
+		})
+		known, _ := s.askRegion(ctx, region) // the listed nodes then have to do
+		expected = max(expected, len(known))
 	case err != nil:
-		return []client.NodeReload{{Error: err.Error()}}
+		return nil, err
 	}
 	if len(nodes) < expected {
 		nodes = append(nodes, client.NodeReload{Error: fmt.Sprintf("the reload has reached only %d of %d nodes", len(nodes), expected)})
 	}
-	return nodes
+	return nodes, nil
 }

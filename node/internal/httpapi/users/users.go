@@ -15,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
@@ -46,7 +47,7 @@ type Service struct {
 	Table    func() routing.Table
 	Activity func(ctx context.Context, target string) []userlimit.Activity
 	Ledger   *usage.Ledger
-	Peers    exchange.Peers // nil without a cluster
+	Peers    *fanout.Peers // nil without a cluster
 }
 
 // Routes returns GET /users and the route through which it asks other members.
@@ -144,14 +145,11 @@ func (s *Service) local(ctx context.Context) (all []userlimit.Activity) {
 
 // askPeers returns the unfinished calls of the other members, and the members that have not responded.
 func (s *Service) askPeers(ctx context.Context) (_ []userlimit.Activity, missing []string) {
-	missing = []string{}
-	if s.Peers == nil {
-		return nil, missing
-	}
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
-	defer cancel()
-	responses, failed := exchange.AskAll(s.Peers, func(id string) ([]userlimit.Activity, error) {
-		return exchange.Send[[]userlimit.Activity](ctx, s.Peers, id, peerPath, nil)
+	result, _ := fanout.Ask(ctx, s.Peers, fanout.Request[[]userlimit.Activity]{
+		Scope: fanout.Region, Timeout: peerTimeout,
+		Member: func(ctx context.Context, id string) ([]userlimit.Activity, error) {
+			return exchange.Send[[]userlimit.Activity](ctx, s.Peers.Members, id, peerPath, nil)
+		},
 	})
-	return slices.Concat(slices.Collect(maps.Values(responses))...), append(missing, failed...)
+	return slices.Concat(result.All()...), fanout.Names(result.Missing)
 }

@@ -163,6 +163,9 @@ func (s *Service) Run(ctx, stopping context.Context) error {
 // Moving reports whether a search can miss a job because it is moving between regions.
 func (s *Service) Moving() bool { return s.Records.MovedWithin(settleTime) }
 
+// MovedWithin is Records.MovedWithin.
+func (s *Service) MovedWithin(d time.Duration) bool { return s.Records.MovedWithin(d) }
+
 func (s *Service) automatic() bool { return scopeOfMode(s.Mode) != unresolved }
 
 func (s *Service) members() exchange.Peers {

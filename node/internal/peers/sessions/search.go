@@ -66,7 +66,7 @@ func (s *searcher) search(keys ...transcript.Key) answers {
 
 // run plays the first round, and starts the next.
 func (s *searcher) run(r *round) {
-	r.answers, _ = exchange.AskAll(placeList{ids: s.places()}, func(place string) (answer, error) { return s.await(place, r.keys), nil })
+	r.answers, _ = exchange.AskAll(exchange.List{IDs: s.places()}, func(place string) (answer, error) { return s.await(place, r.keys), nil })
 	close(r.done)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,13 +74,6 @@ func (s *searcher) run(r *round) {
 		go s.run(s.rounds[0])
 	}
 }
-
-type placeList struct {
-	exchange.None
-	ids []string
-}
-
-func (l placeList) PeerIDs() []string { return l.ids }
 
 // await asks one place. The request to a silent one outlasts the wait, so that a slow response still ends its silence.
 func (s *searcher) await(place string, keys []transcript.Key) answer {

@@ -37,6 +37,15 @@ func (None) Post(context.Context, string, string, []byte) ([]byte, error) {
 	return nil, errors.ErrUnsupported
 }
 
+// List is a fixed list of peers for AskAll. It cannot post.
+type List struct {
+	None
+	IDs []string
+}
+
+// PeerIDs implements Peers.
+func (l List) PeerIDs() []string { return l.IDs }
+
 // Send sends a message to a member as CBOR, and returns its response.
 func Send[M any](ctx context.Context, peers Peers, id, path string, request M) (response M, _ error) {
 	body, err := cbor.Marshal(request)

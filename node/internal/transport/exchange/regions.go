@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 
@@ -71,15 +72,33 @@ func (g Regions) PostTo(ctx context.Context, node redirect.Node, path string, bo
 
 // Get sends a signed GET to a region, and returns the result of read for the response, whatever its status.
 func (g Regions) Get(ctx context.Context, region, path string, read func(status int, body io.Reader) error) error {
+	return g.Do(ctx, region, Call{Method: http.MethodGet, Path: path}, func(resp *http.Response) error { return read(resp.StatusCode, resp.Body) })
+}
+
+// Call is a request to a region. Path may have a query string.
+type Call struct {
+	Method, Path string
+	Header       http.Header
+	Body         []byte
+}
+
+// Do is Get for any request. A request other than a GET goes to a second node only if the first has not got it.
+func (g Regions) Do(ctx context.Context, region string, c Call, read func(*http.Response) error) error {
 	for _, node := range g.Router.Responding()[region] {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, node.URL+path, http.NoBody)
+		req, err := http.NewRequestWithContext(ctx, c.Method, node.URL+c.Path, bytes.NewReader(c.Body))
 		if err != nil {
 			return err
 		}
-		if resp, _, err := g.Router.Send(req, node, sha256.Sum256(nil)); err == nil {
-			err = read(resp.StatusCode, resp.Body)
+		maps.Copy(req.Header, c.Header)
+		req.Header["Idempotency-Key"] = nil // as in PostTo
+		resp, sent, err := g.Router.Send(req, node, sha256.Sum256(c.Body))
+		if err == nil {
+			err = read(resp)
 			_ = resp.Body.Close() // it was only read
 			return err
+		}
+		if sent && c.Method != http.MethodGet {
+			break
 		}
 	}
 	return errors.New("it does not respond")

@@ -74,7 +74,8 @@ type Request[R any] struct {
 	Results bool
 
 	// Self serves the request at this node. It may be nil.
-	Self   func(ctx context.Context) (R, error)
+	Self func(ctx context.Context) (R, error)
+	// Member is nil if Self serves the request for its whole region.
 	Member func(ctx context.Context, id string) (R, error)
 	// Region is needed for the scope Fleet. Its response should list the members that the region has not reached.
 	Region func(ctx context.Context, name string) (R, error)
@@ -127,7 +128,7 @@ func Names(missing []Missing) []string {
 func Ask[R any](ctx context.Context, p *Peers, q Request[R]) (result Result[R], err error) {
 	var asking sync.WaitGroup
 	var members, regions []Missing
-	if p != nil && q.Scope != Node {
+	if p != nil && q.Scope != Node && q.Member != nil {
 		asking.Go(func() { result.Members, members = askMembers(ctx, p, q) })
 	}
 	if p != nil && q.Scope == Fleet {
@@ -178,21 +179,13 @@ func askRegions[R any](ctx context.Context, p *Peers, q Request[R]) (_ map[strin
 	return responses, missing
 }
 
-// fixedPeers is a list of peers that does not change during a request.
-type fixedPeers struct {
-	exchange.None
-	ids []string
-}
-
-func (f fixedPeers) PeerIDs() []string { return f.ids }
-
 func askEach[R any](
 	ctx context.Context, ids []string, timeout time.Duration, ask func(context.Context, string) (R, error),
 ) (responses map[string]R, failures map[string]error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	errs := make([]error, len(ids))
-	responses, failed := exchange.AskAll(fixedPeers{ids: ids}, func(id string) (R, error) {
+	responses, failed := exchange.AskAll(exchange.List{IDs: ids}, func(id string) (R, error) {
 		response, err := ask(ctx, id)
 		errs[slices.Index(ids, id)] = err
 		return response, err
@@ -212,4 +205,18 @@ func (p *Peers) OtherRegions() []string {
 	lost, _ := p.Census.Lost(false) // Ask reports a failed discovery
 	names := slices.DeleteFunc(append(p.Regions.PeerIDs(), lost...), p.Census.Retired)
 	return slices.Compact(slices.Sorted(slices.Values(names)))
+}
+
+// LeftOut returns the other members and regions that a scope does not cover, in the form of Missing.String.
+func (p *Peers) LeftOut(scope Scope) (names []string) {
+	if p == nil || scope == Fleet {
+		return nil
+	}
+	if scope != Region {
+		names = slices.Sorted(slices.Values(p.Members.PeerIDs()))
+	}
+	for _, region := range p.OtherRegions() {
+		names = append(names, Missing{Region: region}.String())
+	}
+	return names
 }

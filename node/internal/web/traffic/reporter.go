@@ -3,11 +3,13 @@ package traffic
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
 
 // PeerPath is where a member serves its own reports to the others.
@@ -20,21 +22,20 @@ const peerTimeout = 2 * time.Second
 type Reporter struct {
 	// Local returns the results of Recorder.Report for the busy routes of this node.
 	Local func() []trafficwire.Route
-	Peers exchange.Peers
+	Peers *fanout.Peers
 }
 
 // ServeHTTP implements http.Handler.
 func (h *Reporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), peerTimeout)
-	defer cancel()
-	ofPeers, missing := exchange.AskAll(h.Peers, func(id string) ([]trafficwire.Route, error) {
-		return exchange.Send[[]trafficwire.Route](ctx, h.Peers, id, PeerPath, nil)
+	result, _ := fanout.Ask(r.Context(), h.Peers, fanout.Request[[]trafficwire.Route]{
+		Scope: fanout.Region, Timeout: peerTimeout,
+		Member: func(ctx context.Context, id string) ([]trafficwire.Route, error) {
+			return exchange.Send[[]trafficwire.Route](ctx, h.Peers.Members, id, PeerPath, nil)
+		},
 	})
-	reports := h.Local()
-	for _, routes := range ofPeers {
-		reports = append(reports, routes...)
-	}
-	httpjson.Write(w, http.StatusOK, trafficwire.Report{Routes: Merge(reports), MissingNodes: append([]string{}, missing...)})
+	result.Self = h.Local()
+	report := trafficwire.Report{Routes: Merge(slices.Concat(result.All()...)), MissingNodes: fanout.Names(result.Missing)}
+	httpjson.Write(w, http.StatusOK, report)
 }
 
 // ServePeer serves PeerPath.

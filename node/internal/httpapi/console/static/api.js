@@ -43,7 +43,7 @@ export async function postPages(path, filter, list, noun, body) {
     do {
       const page = await post(path + query({ ...filter, cursor }), body);
       done += page[list].length;
-      for (const node of page.skipped_nodes ?? []) skipped.add(`node ${node.node_id} was skipped: ${node.error}`);
+      for (const node of page.skipped_nodes ?? []) skipped.add(`${node.node_id.includes(" ") ? "" : "node "}${node.node_id} was skipped: ${node.error}`);
       cursor = page.next_cursor;
     } while (cursor);
     if (skipped.size > 0) throw new APIError(0, [...skipped].join("; "));

@@ -36,12 +36,16 @@ paths:
       operationId: getStats
       tags: [node]
       summary: Get the node's totals
+      description: With a scope, `backlog`, `delayed`, `in_flight` and `pending_webhooks` are sums. The counters stay those of this node.
+      parameters:
+        - {$ref: "#/components/parameters/ReportScope"}
       responses:
         "200":
           description: The totals.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Stats"}
+        "400": {$ref: "#/components/responses/Invalid"}
         default: {$ref: "#/components/responses/Error"}
   /stats/history:
     get:
@@ -115,6 +119,11 @@ components:
         pending_webhooks: {type: integer}
         completed: {type: integer, format: int64, description: Jobs that have completed.}
         cancelled: {type: integer, format: int64, description: Jobs that were cancelled.}
+        scope: {type: string, enum: [node, region, fleet]}
+        region: {type: string, description: "With a scope, the region of the node that responds."}
+        nodes: {type: integer, description: "With a scope, the number of nodes that have reported."}
+        left_out: {$ref: "#/components/schemas/LeftOut"}
+        missing_nodes: {type: array, description: The nodes and regions in the scope that have not reported., items: {type: string}}
     StatsHistory:
       type: object
       required: [samples]

@@ -190,8 +190,15 @@ components:
     Scope:
       name: scope
       in: query
-      description: Whose jobs to select. The default is `cluster` for a cancellation, and otherwise `node`.
-      schema: {type: string, enum: [node, cluster]}
+      description: >-
+        Whose jobs to select. `cluster` means `region`. The default is `node` for a list and a redrive of jobs, and otherwise `region`.
+        With `fleet`, a change has its own cursors, and `limit` applies to each region.
+      schema: {type: string, enum: [node, region, fleet, cluster]}
+    ReportScope:
+      name: scope
+      in: query
+      description: The nodes whose unfinished work is added up. The default is this node. An earlier release ignores the parameter.
+      schema: {type: string, enum: [node, region, fleet, cluster]}
     Cursor: {name: cursor, in: query, description: The `next_cursor` of the previous page., schema: {type: string}}
   schemas:
     JobID:
@@ -215,6 +222,7 @@ components:
         jobs: {type: array, items: {$ref: "#/components/schemas/Job"}}
         next_cursor: {type: string, description: Absent on the last page.}
         skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
+        left_out: {$ref: "#/components/schemas/LeftOut"}
     CancelPage:
       type: object
       required: [cancelled]
@@ -223,14 +231,19 @@ components:
         webhooks_queued: {type: integer, description: The number of webhooks that report these cancellations.}
         next_cursor: {type: string, description: Absent on the last page.}
         skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
+        left_out: {$ref: "#/components/schemas/LeftOut"}
+    LeftOut:
+      type: array
+      description: The other nodes and regions that are outside the scope. A region's name follows the word `region`.
+      items: {type: string}
     SkippedNodes:
       type: array
-      description: The nodes whose jobs the page lacks, because they are away, did not respond or do not support the filter.
+      description: The nodes and regions whose jobs the page lacks, because they are away, did not respond or do not support the filter.
       items:
         type: object
         required: [node_id, error]
         properties:
-          node_id: {type: string}
+          node_id: {type: string, description: "A node's ID, or the word `region` and its name."}
           error: {type: string}
           away: {type: boolean, description: "The node has left its cluster, and may have jobs on its disk."}
     Job:

@@ -260,3 +260,4 @@ components:
         redriven: {type: array, items: {$ref: "#/components/schemas/Receipt"}}
         next_cursor: {type: string, description: Absent on the last page.}
         skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
+        left_out: {$ref: "#/components/schemas/LeftOut"}

@@ -4,8 +4,12 @@ paths:
     get:
       operationId: listTargets
       tags: [targets]
-      summary: List the node's targets
+      summary: List the targets of the node, its region or the fleet
+      description: >-
+        With a scope, each target has the sum of the nodes' backlogs, and of the limits of the nodes that have one. Its other fields
+        are those of the node with the largest backlog. `missing_nodes` names the nodes and regions that have not reported.
       parameters:
+        - {$ref: "#/components/parameters/ReportScope"}
         - {name: contains, in: query, description: "Selects the targets whose name contains this text, in any case.", schema: {type: string}}
         - name: top
           in: query
@@ -113,6 +117,9 @@ components:
       properties:
         targets: {type: array, items: {$ref: "#/components/schemas/Target"}}
         total: {type: integer, description: The number of targets before `top` was applied.}
+        region: {type: string, description: "With a scope, the region of the node that responds."}
+        nodes: {type: integer, description: "With a scope, the number of nodes that have reported."}
+        left_out: {$ref: "#/components/schemas/LeftOut"}
         backends: {type: array, description: "The backends that the request has named, or else all paused ones.", items: {$ref: "#/components/schemas/BackendState"}}
         missing_nodes: {type: array, description: The nodes that have not confirmed the change or the state of `backends`., items: {type: string}}
         other_regions: {type: array, items: {$ref: "#/components/schemas/RegionBackend"}}
@@ -144,6 +151,7 @@ components:
         target: {type: string, description: "`scheme://host[:port]`. Absent if the host has an override but no jobs."}
         host: {type: string}
         state: {type: string, enum: [running, paused]}
+        paused_nodes: {type: integer, description: "With a scope, the nodes that have paused the host. `state` is `paused` only if all have."}
         rps: {$ref: "#/components/schemas/TargetLimit"}
         max_concurrent: {$ref: "#/components/schemas/TargetLimit"}
         shared: {$ref: "#/components/schemas/SharedLimits"}

@@ -138,6 +138,7 @@ components:
         queued: {type: array, items: {$ref: "#/components/schemas/JobID"}}
         next_cursor: {type: string, description: Absent on the last page.}
         skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
+        left_out: {$ref: "#/components/schemas/LeftOut"}
     WebhookPayload:
       type: object
       description: The response fields are absent if the node ended the job, for example at its deadline.

@@ -7,6 +7,7 @@ import { h } from "../dom.js";
 import { ago, count, elapsed, plural, time } from "../format.js";
 import { href, navigate } from "../router.js";
 import { samples } from "../samples.js";
+import { fleetSwitch, inScope, scope } from "../scope.js";
 import { maskURLs } from "../secrets.js";
 import { destination, isFinished, shortUser, statusBadge, statusCode } from "./job-summary.js";
 import { reasonName } from "./wait-reasons.js";
@@ -27,7 +28,7 @@ export async function load({ parameters }) {
   const [start, totals] = [Date.now(), currentTotals()];
   const [found, health] = await Promise.all([search(parameters), get("health").catch(() => ({}))]); // a draining node responds with 503
   const took = Date.now() - start;
-  const clustered = Boolean(health.cluster);
+  const clustered = Boolean(health.cluster) || scope() === "fleet";
   const followsTotals = !clustered && found.jobs.every(isFinished);
   const restUntil = Date.now() + Math.max(minRestMS, found.searched ? restFactor * took : 0);
   return { ...found, clustered, totals: followsTotals && totals, restUntil };
@@ -45,15 +46,18 @@ function currentTotals() {
 const isBeingRead = () => (matchMedia("(hover: hover)").matches && document.querySelector("tbody:hover") !== null) || !getSelection().isCollapsed;
 
 async function search(parameters) {
-  const { user_id, status, target, webhook, order_key } = parameters;
+  const { user_id, status, target, webhook, receiver, order_key } = parameters;
+  const filter = { user_id, status, target: target?.trim(), webhook, receiver: receiver?.trim(), order_key };
   const minMS = 1000 * Number(parameters.min_seconds) || 0;
   const jobs = [];
   const skipped = new Set();
   let cursor = parameters.cursor;
+  let leftOut;
   try {
     for (let i = 0; i < maxRequests; i++) {
       const limit = minMS ? largestPage : pageSize - jobs.length;
-      const page = await get("jobs", { scope: "cluster", user_id, status, target: target?.trim(), webhook, order_key, cursor, limit });
+      const page = await get("jobs", { scope: scope(), ...filter, cursor, limit });
+      leftOut = page.left_out;
       jobs.push(...page.jobs.filter((job) => (job.progress?.elapsed_ms ?? 0) >= minMS));
       for (const node of page.skipped_nodes ?? []) skipped.add(node.node_id);
       cursor = page.next_cursor;
@@ -63,14 +67,16 @@ async function search(parameters) {
     if (error.status !== 400 && error.status !== 403) throw error;
     return { jobs: [], error };
   }
-  return { jobs, cursor, skipped: [...skipped], searched: Boolean(user_id || status || target || webhook || order_key || minMS) };
+  return { jobs, cursor, skipped: [...skipped], left_out: leftOut, searched: Boolean(minMS) || Object.values(filter).some(Boolean) };
 }
 
 export function view(data, { parameters, stats }) {
+  const where = data.left_out || scope() === "fleet" ? inScope() : data.clustered ? "of all nodes" : "on this node";
   return [
-    heading(title, `The jobs and calls ${data.clustered ? "of all nodes" : "on this node"}, newest first. ${isBeingRead() ? "Updates are paused." : "The list updates itself."}`,
+    heading(title, `The jobs and calls ${where}, newest first. ${isBeingRead() ? "Updates are paused." : "The list updates itself."}`,
+      fleetSwitch(data),
       ...webhookListButtons(parameters),
-      h("button", { onclick: () => redriveFailed(parameters) }, "Redrive failed jobs"),
+      h("button", { onclick: () => redriveFailed(parameters, where) }, "Redrive failed jobs"),
       h("button", { onclick: openByID }, "Open by ID")),
     missingNodes(data.skipped),
     stats.started_at && !data.clustered && counts(stats),
@@ -80,7 +86,8 @@ export function view(data, { parameters, stats }) {
       field("Order key", { name: "order_key", value: parameters.order_key ?? "" }),
       field("Took at least", { name: "min_seconds", type: "number", min: 0, step: "any", value: parameters.min_seconds ?? "", placeholder: "seconds" }),
       choice("Status", "status", ["queued", "completed", "failed"], parameters.status, { queued: "waiting or running" }),
-      choice("Webhook", "webhook", ["none", "pending", "delivered", "rejected", "failed", "skipped"], parameters.webhook)),
+      choice("Webhook", "webhook", ["none", "pending", "delivered", "rejected", "failed", "skipped"], parameters.webhook),
+      parameters.receiver && field("Receiver", { name: "receiver", value: parameters.receiver })),
     results(data, parameters, stats.time),
   ];
 }
@@ -133,10 +140,10 @@ const columns = (now, hasWebhooks) => [
   { label: "Accepted", kind: "number", cell: (job) => h("span", { title: time(job.created_at) }, ago(now - job.created_at)) },
 ].filter(Boolean);
 
-function redriveFailed({ user_id: user, target, order_key: orderKey }) {
+function redriveFailed({ user_id: user, target, order_key: orderKey }, where) {
   openDialog({
     title: "Run failed jobs again?",
-    text: "The node sends each failed job that matches as a new job. It skips cancelled jobs and those that were already redriven.",
+    text: `Each matching failed job ${where} runs as a new job. Cancelled jobs and those that were already redriven are skipped.`,
     fields: [
       field("User ID", { name: "user_id", value: user, placeholder: "any" }),
       field("Target", { name: "target", value: target?.trim(), placeholder: "any" }),
@@ -144,7 +151,7 @@ function redriveFailed({ user_id: user, target, order_key: orderKey }) {
       field("Order key", { name: "order_key", value: orderKey, placeholder: "any" }),
     ],
     submit: "Redrive",
-    action: async (filter) => `Created ${await postPages("jobs/redrive", filter, "redriven", "new job")}.`,
+    action: async (filter) => `Created ${await postPages("jobs/redrive", { ...filter, scope: scope() }, "redriven", "new job")}.`,
   });
 }
 

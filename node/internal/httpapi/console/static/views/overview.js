@@ -1,12 +1,13 @@
-// The overview: the node's rates and backlog, and its busiest targets.
+// The overview: the node's rates, and the backlog and the busiest targets of its region or the fleet.
 
 import { get } from "../api.js";
 import { chart } from "../chart.js";
-import { card, heading, link, notice, table, tiles } from "../components.js";
+import { card, heading, link, missingNodes, notice, table, tiles } from "../components.js";
 import { h } from "../dom.js";
 import { bytes, count, duration, plural, rate } from "../format.js";
 import { href } from "../router.js";
 import { loadHistory, samples } from "../samples.js";
+import { covered, fleetSwitch, scope } from "../scope.js";
 import { faultNotices, refreshFaults } from "./faults.js";
 import { noTargets, targetColumns, targetKey } from "./target-columns.js";
 import { load as loadTraffic, overloadNotices } from "./traffic.js";
@@ -28,42 +29,47 @@ function refreshTraffic() {
 
 export async function load(_, last) {
   const hasSamples = last && Date.now() - last.loadedAt < maxGapMS;
-  const [list, health] = await Promise.all([get("targets", { top: 5 }), get("health"), hasSamples || loadHistory()]);
+  const [list, sums, health] = await Promise.all([
+    get("targets", { scope: scope(), top: 5 }), get("stats", { scope: scope() }), get("health"), hasSamples || loadHistory(),
+  ]);
   refreshTraffic();
   refreshFaults();
-  return { ...list, health, loadedAt: Date.now() };
+  return { ...list, sums, health, loadedAt: Date.now() };
 }
 
-export function view({ targets, total, health }, { stats, parameters }) {
+export function view({ targets, total, sums, health }, { stats, parameters }) {
   const range = ranges.find(({ minutes }) => minutes === parameters.minutes) ?? ranges.at(-1);
   const charted = range.minutes ? samples.filter((sample) => sample.time >= stats.time - range.minutes * 60_000) : samples;
   const { acceptedRate, releasedRate } = samples.at(-1);
   const current = (perSecond) => (perSecond === undefined ? "–" : rate(perSecond < 10 ? Number(perSecond.toFixed(1)) : Math.round(perSecond)));
+  const [here, onAll] = covered(sums) === "this node" ? ["", ""] : [" on this node", ` on ${covered(sums)}`];
   return [
     heading(title, [location.host, `up ${duration(stats.time - stats.started_at)}`, ...resources(health.admission), ...copies(health.replication)].join(" · "),
+      fleetSwitch(sums),
       ranges.map((r) => h("a", { class: "button", href: href("", { minutes: r.minutes }), "aria-current": r === range && "true" }, r.label))),
     stats.draining && notice("warn", "The node is shutting down.", "The node rejects new jobs."),
     faultNotices(),
+    missingNodes(sums.missing_nodes),
     overloadNotices(traffic.report),
     replicationNotice(health.replication),
     tiles(
-      ["Accepted", current(acceptedRate), `${count(stats.accepted)} since start`],
-      ["Released", current(releasedRate), `${count(stats.released)} since start`],
-      ["Failed", count(stats.failed), `and ${plural(stats.failed_attempts, "failed attempt")}`],
-      ["Backlog", count(stats.backlog), stats.delayed > 0 ? `and ${count(stats.delayed)} delayed` : "unfinished jobs"],
-      ["In flight", count(stats.in_flight), `${plural(stats.pending_webhooks, "webhook")} pending`]),
+      ["Accepted", current(acceptedRate), `${count(stats.accepted)} since start${here}`],
+      ["Released", current(releasedRate), `${count(stats.released)} since start${here}`],
+      ["Failed", count(stats.failed), `and ${plural(stats.failed_attempts, "failed attempt")}${here}`],
+      ["Backlog", count(sums.backlog), `${sums.delayed > 0 ? `and ${count(sums.delayed)} delayed` : "unfinished jobs"}${onAll}`],
+      ["In flight", count(sums.in_flight), `${plural(sums.pending_webhooks, "webhook")} pending${onAll}`]),
     h("div", { class: "columns three" },
-      chart("Jobs per second", [
+      chart(`Jobs per second${here}`, [
         { name: "accepted", label: "Accepted", field: "acceptedRate" },
         { name: "released", label: "Released", field: "releasedRate" },
       ], charted),
-      chart("Backlog", [{ name: "backlog", label: "Unfinished jobs", field: "backlog" }], charted),
-      chart("Failures per second", [
+      chart(`Backlog${here}`, [{ name: "backlog", label: "Unfinished jobs", field: "backlog" }], charted),
+      chart(`Failures per second${here}`, [
         { name: "failed-attempts", label: "Attempts", field: "failedAttemptRate" },
         { name: "failed-jobs", label: "Jobs", field: "failedRate" },
       ], charted)),
     targets.length === 0 ? noTargets() : card(
-      { title: "Largest backlogs", aside: link(href("targets"), `All targets (${count(total)})`) },
+      { title: `Largest backlogs${onAll}`, aside: link(href("targets"), `All targets (${count(total)})`) },
       table(targetColumns, targets, targetKey)),
   ];
 }

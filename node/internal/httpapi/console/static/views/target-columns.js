@@ -10,12 +10,14 @@ export const targetKey = (target) => target.target ?? target.host;
 
 export const targetColumns = [
   { label: "Target", kind: "wide", cell: (t) => link(href("jobs", { target: t.host }), targetKey(t)) },
-  { label: "State", kind: "short", cell: (t) => [badge(state(t)), note(t.breaker.reason?.replaceAll("_", " "))] },
+  { label: "State", kind: "short", cell: (t) => [badge(state(t)), note(t.breaker.reason?.replaceAll("_", " ")), partialPause(t)] },
   { label: "Pace", kind: "number", cell: pace },
   { label: "In flight", kind: "number", cell: (t) => [count(t.in_flight), muted(` of ${count(t.max_concurrent.effective)}`)] },
   { label: "Backlog", kind: "number", cell: (t) => [count(t.backlog), t.backlog > 0 && note(plural(t.active_queues, "queue"))] },
   { label: "Time to drain", kind: "number", cell: timeToDrain },
 ];
+
+const partialPause = (t) => t.state !== "paused" && t.paused_nodes > 0 && note(`paused on ${plural(t.paused_nodes, "node")}`);
 
 function state(target) {
   if (target.state === "paused" || target.rps.source === "paused") return "paused";

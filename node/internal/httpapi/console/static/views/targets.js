@@ -2,20 +2,23 @@
 
 import { actionButton, openDialog } from "../actions.js";
 import { get, post, put } from "../api.js";
-import { actions, card, empty, field, filters, heading, table } from "../components.js";
+import { actions, card, empty, field, filters, heading, missingNodes, table } from "../components.js";
 import { h } from "../dom.js";
 import { count, plural, time } from "../format.js";
+import { covered, fleetSwitch, inScope, scope } from "../scope.js";
 import { noTargets, targetColumns, targetKey } from "./target-columns.js";
 
 const maxRows = 50;
 
 export const title = "Targets";
 
-export const load = ({ parameters }) => get("targets", { top: maxRows, contains: parameters.contains?.trim() });
+export const load = ({ parameters }) => get("targets", { scope: scope(), top: maxRows, contains: parameters.contains?.trim() });
 
-export function view({ targets, total }, { parameters }) {
+export function view(report, { parameters }) {
+  const { targets, total } = report;
   return [
-    heading(title, "The servers that this node sends jobs to."),
+    heading(title, `The servers that get jobs from ${covered(report)}.`, fleetSwitch(report)),
+    missingNodes(report.missing_nodes),
     filters("targets", field("Name contains", { name: "contains", type: "search", value: parameters.contains ?? "" })),
     targets.length > 0 ? list(targets, total)
       : parameters.contains ? empty("No target matches", "The node lists a target until it has been idle for an hour or more.")
@@ -32,20 +35,24 @@ function list(targets, total) {
   return card({ footer }, table([...targetColumns, { label: "Actions", kind: "number wide", cell: buttons }], rows, targetKey));
 }
 
-const path = (target, action) => `targets/${encodeURIComponent(target.host)}/${action}`;
+const path = (host, action) => `targets/${encodeURIComponent(host)}/${action}`;
 
-function buttons(target) {
-  const [label, action, result] = target.state === "paused" ? ["Resume", "resume", "Resumed"] : ["Pause", "pause", "Paused"];
-  const toggle = async () => {
-    const list = await post(`${path(target, action)}?scope=region`);
-    const regions = (list.other_regions ?? []).filter((r) => r.state === "unknown").map((r) => `region ${r.region}`);
-    const missing = [...(list.missing_nodes ?? []), ...new Set(regions)];
-    if (missing.length > 0) throw new Error(`${result} ${target.host}, but ${missing.join(", ")} did not confirm it.`);
-    return `${result} ${target.host} ${list.backends ? "in this region" : "on this node"}.`;
-  };
+/** Pauses or resumes a host, and returns a message for the operator. */
+export async function setPaused(host, paused, reach) {
+  const [action, result] = paused ? ["pause", "Paused"] : ["resume", "Resumed"];
+  const list = await post(`${path(host, action)}?scope=${reach}`);
+  const regions = (list.other_regions ?? []).filter((r) => r.state === "unknown").map((r) => `region ${r.region}`);
+  const missing = new Set([...(list.missing_nodes ?? []), ...regions]);
+  if (missing.size > 0) throw new Error(`${result} ${host}, but ${[...missing].join(", ")} did not confirm it.`);
+  return `${result} ${host} ${list.backends ? inScope(reach) : "on this node"}.`;
+}
+
+function buttons({ host, state, paused_nodes: pausedNodes, ordered }) {
+  const toggle = (label, paused) => actionButton(label, () => setPaused(host, paused, scope()), { "aria-label": `${label} ${host}`, "data-key": "pause" });
   return actions(
-    actionButton(label, toggle, { "aria-label": `${label} ${target.host}` }),
-    h("button", { onclick: () => editLimits(target), "aria-label": `Limits of ${target.host}` }, "Limits"));
+    state !== "paused" && toggle("Pause", true),
+    pausedNodes > 0 && toggle("Resume", false),
+    h("button", { onclick: () => editLimits({ host, ordered }), "aria-label": `Limits of ${host}` }, "Limits"));
 }
 
 function editLimits(target) {
@@ -63,7 +70,7 @@ function editLimits(target) {
     submit: "Save limits",
     action: async (values) => {
       const limits = Object.entries(values).filter(([, value]) => value !== "").map(([name, value]) => [name, Number(value)]);
-      await put(path(target, "limits"), Object.fromEntries(limits));
+      await put(path(target.host, "limits"), Object.fromEntries(limits));
       return limits.length > 0 ? `Changed the limits of ${target.host}.` : `Removed the override of ${target.host}.`;
     },
   });

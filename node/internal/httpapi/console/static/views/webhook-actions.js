@@ -4,6 +4,7 @@ import { openDialog } from "../actions.js";
 import { post, postPages } from "../api.js";
 import { field } from "../components.js";
 import { h } from "../dom.js";
+import { scope } from "../scope.js";
 
 const redeliverText = "The node sends the stored result, and runs no job again. A pending webhook skips its backoff.";
 const dropText = "A dropped webhook becomes failed, and can be redelivered until its job expires.";
@@ -33,10 +34,10 @@ export function webhookButtons({ job_id: id, webhook: { state } }) {
 }
 
 /** Returns the buttons for a list of undelivered webhooks. The node cannot filter by duration, so such a list has none. */
-export function webhookListButtons({ user_id, status, target, order_key, webhook, min_seconds: minSeconds }) {
+export function webhookListButtons({ user_id, status, target, order_key, webhook, receiver: listed, min_seconds: minSeconds }) {
   if (!isUndelivered(webhook) || minSeconds) return [];
-  const filter = (receiver) => ({ user_id, status, target: target?.trim(), order_key, webhook, receiver: receiver.trim() });
-  const receiverField = () => field("Receiver", { name: "receiver", placeholder: "any host" });
+  const filter = (receiver) => ({ scope: scope(), user_id, status, target: target?.trim(), order_key, webhook, receiver: receiver.trim() });
+  const receiverField = () => field("Receiver", { name: "receiver", value: listed, placeholder: "any host" });
   return [
     button({
       title: `Send all ${webhook} webhooks that match the filters?`, text: `${redeliverText} A new header requires a receiver.`,

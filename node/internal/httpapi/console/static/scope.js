@@ -1,0 +1,29 @@
+// The nodes that the overview, the targets and the jobs cover: this node's region, or with one switch the whole fleet.
+
+import { h } from "./dom.js";
+import { plural } from "./format.js";
+import { reload } from "./router.js";
+
+const scopeKey = "aquifer.scope";
+
+export const scope = () => sessionStorage.getItem(scopeKey) ?? "region";
+export const setScope = (value) => sessionStorage.setItem(scopeKey, value);
+
+/** Returns the switch, if the response of a request with the scope shows that there are other regions. */
+export function fleetSwitch({ left_out: leftOut }) {
+  const on = scope() === "fleet";
+  const onclick = () => {
+    setScope(on ? "region" : "fleet");
+    reload();
+  };
+  return (on || Boolean(leftOut)) && h("button", { class: "switch", role: "switch", "aria-checked": String(on), onclick }, "All regions");
+}
+
+/** Names the nodes that a report covers. */
+export function covered({ scope: reported, region, nodes }) {
+  if (region) return `${plural(nodes, "node")} of ${reported === "fleet" ? "the fleet" : `region ${region}`}`;
+  return nodes > 1 ? `${nodes} nodes` : "this node";
+}
+
+/** Says which nodes an action changes. */
+export const inScope = (of = scope()) => (of === "fleet" ? "in all regions" : "in this region");
