@@ -24,6 +24,10 @@ func TestOutageIsShown(t *testing.T) {
 	p.see("The target is down")
 	p.visit("#/")
 	p.see("Down:", target.URL+" has been down since", "begin to fail at")
+	p.press(".notice .actions button")
+	p.see("Paused " + target.Listener.Addr().String())
+	p.press(".notice .actions a")
+	p.see("The jobs and calls", "20 jobs")
 }
 
 func TestPauseNamesAMemberThatIsDown(t *testing.T) {

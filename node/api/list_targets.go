@@ -44,7 +44,7 @@ func (h *handler) targets(w http.ResponseWriter, r *http.Request) int {
 		return h.fail(w, r, err)
 	}
 	contains := strings.ToLower(params.Get("contains"))
-	report := targetReport{Status: h.Pauses.Paused()}
+	report := targetReport{Targets: []summedTarget{}, Status: h.Pauses.Paused()}
 	for _, t := range h.Targets.Targets() {
 		if strings.Contains(strings.ToLower(t.Target), contains) || strings.Contains(strings.ToLower(t.Host), contains) {
 			report.Targets = append(report.Targets, summedTarget{Target: t})
@@ -82,7 +82,7 @@ func (h *handler) addOtherTargets(ctx context.Context, report *targetReport, sco
 }
 
 // sumTargets merges the lists of nodes and regions, in the order of Targets.Targets.
-func sumTargets(parts []targetReport, nodes int) (sums []summedTarget) {
+func sumTargets(parts []targetReport, nodes int) []summedTarget {
 	byName, paused, hasTarget := make(map[[2]string]Target), make(map[string]int), make(map[string]bool)
 	var all []Target
 	for _, part := range parts {
@@ -106,6 +106,7 @@ func sumTargets(parts []targetReport, nodes int) (sums []summedTarget) {
 			byName[name] = t
 		}
 	}
+	sums := []summedTarget{}
 	for _, t := range byName {
 		if t.State = "running"; paused[t.Host] == nodes {
 			t.State = "paused"

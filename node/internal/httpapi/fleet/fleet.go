@@ -115,11 +115,11 @@ func (s *Service) fleet(ctx context.Context) Report {
 	status := s.Regions.Status()
 	regions := map[string]Region{status.Self: {Name: status.Self, State: redirect.Live, Nodes: result.Self}}
 	for _, r := range status.Regions {
-		regions[r.Name] = Region{Name: r.Name, State: r.State, Nodes: result.Regions[r.Name], Error: r.Error}
+		regions[r.Name] = Region{Name: r.Name, State: r.State, Nodes: append([]Node{}, result.Regions[r.Name]...), Error: r.Error}
 	}
 	for _, m := range result.Missing {
 		if r := regions[m.Region]; m.Region != "" {
-			regions[m.Region] = Region{Name: m.Region, State: cmp.Or(r.State, redirect.Down), Error: cmp.Or(r.Error, m.Err.Error())}
+			regions[m.Region] = Region{Name: m.Region, State: cmp.Or(r.State, redirect.Down), Nodes: []Node{}, Error: cmp.Or(r.Error, m.Err.Error())}
 		}
 	}
 	byName := func(a, b Region) int { return cmp.Compare(a.Name, b.Name) }
