@@ -61,13 +61,15 @@ func TestFilterCoversTheFleetOnlyOnRequest(t *testing.T) {
 }
 
 func TestRedriveInTheFleetRunsEachJobOnceWithItsNewHeader(t *testing.T) {
-	for _, drained := range []bool{false, true} {
-		t.Run(fmt.Sprint("drained=", drained), func(t *testing.T) {
+	for _, ams := range []string{"running", "drained", "resumed"} {
+		t.Run(ams, func(t *testing.T) {
 			run(t, 2, func(t *testing.T, w *world) {
 				w.target.Reply(nodetest.Status(http.StatusUnauthorized))
 				ids := w.submitEverywhere()
-				if w.finish(ids...); drained { // iad then has copies of the finished jobs of ams
+				if w.finish(ids...); ams != "running" { // iad then has copies of the finished jobs of ams
 					w.drain(false)
+				}
+				if ams == "resumed" {
 					if err := w.ord[0].Client().ResumeRegion(t.Context(), "ams"); err != nil {
 						t.Fatal(err)
 					}

@@ -60,7 +60,7 @@ function editLimits(target) {
   const number = (label, name, attributes) => field(label, { name, type: "number", min: 1, ...attributes });
   openDialog({
     title: `Limits of ${target.host}`,
-    text: ["These limits override the configuration on this node. Empty both limits to remove the override.",
+    text: [`These limits override the configuration of each node ${inScope()}. Empty both limits to remove the override.`,
       until && ` The current override expires on ${time(until)}, and saving replaces that time.`],
     fields: [
       number("Requests per second", "rps", { value: rps, min: 0.001, step: "any", placeholder: "as configured" }),
@@ -70,7 +70,8 @@ function editLimits(target) {
     submit: "Save limits",
     action: async (values) => {
       const limits = Object.entries(values).filter(([, value]) => value !== "").map(([name, value]) => [name, Number(value)]);
-      await put(path(target.host, "limits"), Object.fromEntries(limits));
+      const { missing_nodes: missing } = await put(`${path(target.host, "limits")}?scope=${scope()}`, Object.fromEntries(limits));
+      if (missing) throw new Error(`Saved, but ${missing.join(", ")} did not confirm it.`);
       return limits.length > 0 ? `Changed the limits of ${target.host}.` : `Removed the override of ${target.host}.`;
     },
   });

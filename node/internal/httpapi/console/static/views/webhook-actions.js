@@ -4,7 +4,7 @@ import { openDialog } from "../actions.js";
 import { post, postPages } from "../api.js";
 import { field } from "../components.js";
 import { h } from "../dom.js";
-import { scope } from "../scope.js";
+import { inScope, scope } from "../scope.js";
 
 const redeliverText = "The node sends the stored result, and runs no job again. A pending webhook skips its backoff.";
 const dropText = "A dropped webhook becomes failed, and can be redelivered until its job expires.";
@@ -40,12 +40,12 @@ export function webhookListButtons({ user_id, status, target, order_key, webhook
   const receiverField = () => field("Receiver", { name: "receiver", value: listed, placeholder: "any host" });
   return [
     button({
-      title: `Send all ${webhook} webhooks that match the filters?`, text: `${redeliverText} A new header requires a receiver.`,
+      title: `Send all ${webhook} webhooks ${inScope()} that match the filters?`, text: `${redeliverText} A new header requires a receiver.`,
       submit: "Redeliver webhooks", fields: () => [receiverField(), headerField()],
       action: async ({ receiver, header }) => `Queued ${await postPages("webhooks/redrive", filter(receiver), "queued", "webhook", headerChanges(header))}.`,
     }),
     webhook === "pending" && button({
-      title: "Drop all pending webhooks that match the filters?", text: dropText, submit: "Drop webhooks", danger: true, fields: receiverField,
+      title: `Drop all pending webhooks ${inScope()} that match the filters?`, text: dropText, submit: "Drop webhooks", danger: true, fields: receiverField,
       action: async ({ receiver }) => `Dropped ${await postPages("jobs/cancel", { ...filter(receiver), all: true }, "cancelled", "webhook")}.`,
     }),
   ];
