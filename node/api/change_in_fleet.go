@@ -52,10 +52,10 @@ type change struct {
 // fleetCursor is the position of a change with the scope Fleet.
 type fleetCursor struct {
 	// Regions has the cursor of each region that has further pages.
-	Regions map[string]string `json:"r"`
+	Regions map[string]string
 	// Pass counts the earlier passes. Moved is set if jobs have moved between regions during this one.
-	Pass  int  `json:"p,omitzero"`
-	Moved bool `json:"m,omitzero"`
+	Pass  int
+	Moved bool
 }
 
 const fleetCursorPrefix = "fleet."
@@ -106,11 +106,13 @@ func (h *handler) applyChange(w http.ResponseWriter, r *http.Request, c change) 
 	var rejection jobOutcome
 	for _, region := range slices.Sorted(maps.Keys(due)) {
 		var got changePage
-		if o := outcomes[region]; o.status != 0 && o.status != http.StatusOK {
+		switch o := outcomes[region]; o.status {
+		case 0: // it is missing
+		case http.StatusOK:
+			_ = json.Unmarshal(o.Bytes(), &got) // changeInRegion has checked it
+		default:
 			rejection, waiting = o, waiting+1
 			continue
-		} else if o.status != 0 {
-			_ = json.Unmarshal(o.Bytes(), &got) // changeInRegion has checked it
 		}
 		page.add(got)
 		if cursor.Regions[region] = got.NextCursor; got.NextCursor == "" {
