@@ -78,7 +78,7 @@ var layers = [][]string{
 		"node/internal/models/isolation/mark", "node/internal/web/forwarded", "node/internal/web/upload", "node/internal/web/stickycookie",
 		"node/internal/jobs/bulk", "node/internal/peers/earlycopy"},
 	{"node/store", "node/events", "node/queue", "node/results", "node/drain", "node/client", "node/internal/telemetry",
-		"node/internal/routes/revocation", "node/internal/web/webrecords", "node/internal/limits/knownhosts"},
+		"node/internal/routes/revocation", "node/internal/web/webrecords", "node/internal/limits/knownhosts", "node/internal/jobs/undelivered"},
 	{"node/dispatch", "node/intake", "node/agenda", "node/handoff", "node/webhook", "node/internal/routes/relay/sink",
 		"node/internal/routes/relay/buffers"},
 	{"node/worker", "node/internal/models/isolation", "node/internal/jobs/payload", "node/internal/limits/pauses"},

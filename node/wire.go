@@ -64,7 +64,7 @@ func (n *instance) buildSteps(p *parts, port string) []func(context.Context) err
 		intake    = &intakeWiring{e, &p.intake, &p.storage, &p.transport, &p.limits, &p.jobs, &p.peers}
 		routes    = &routeWiring{e, &p.calls, &p.storage, &p.limits, &p.pool, &p.models, &p.jobs, &p.peers, &p.sockets, &p.intake, n.reloads}
 		batches   = &batchWiring{e, &p.batches, &p.storage, &p.models, &p.jobs, &p.peers}
-		reports   = &reportWiring{e, &p.storage, &p.transport, &p.telemetry, &p.jobs, &p.peers, &p.intake, &p.batches, n.reloads}
+		reports   = &reportWiring{e, &p.storage, &p.transport, &p.telemetry, &p.limits, &p.jobs, &p.peers, &p.intake, &p.batches, n.reloads}
 		api       = &apiWiring{e, &p.api, &p.storage, &p.transport, &p.telemetry, &p.models, &p.jobs, n.reloads, n.embedded, &n.ports}
 	)
 	return []func(context.Context) error{

@@ -17,6 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/progress"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/runner"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/undelivered"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
@@ -73,6 +74,8 @@ type jobParts struct {
 	completion *worker.Ending
 	clients    *relay.Clients
 	hub        *events.Hub
+
+	undelivered undelivered.Log
 }
 
 // backlog returns the number of unfinished jobs, delayed or not, and of pending webhooks.
@@ -206,12 +209,21 @@ func (w *jobWiring) newWebhookRunner() *runner.Webhooks {
 	if w.telemetry.tracer != nil {
 		deliverer.Tracer = w.telemetry.tracer
 	}
+	deliverer.Observer = &w.undelivered
 	if o := w.observer(); o != nil {
-		deliverer.Observer = o
+		deliverer.Observer = webhookObservers{&w.undelivered, o}
 	}
 	return &runner.Webhooks{
 		Attempts: w.transport.deliveries, NodeID: w.cfg.NodeID, Payloads: payloads, Holds: w.holds, Deliverer: deliverer, Wake: w.wakeScheduler,
 		SendLimit: w.transport.sendLimit,
+	}
+}
+
+type webhookObservers []webhook.Observer
+
+func (all webhookObservers) Settled(j *job.Job, outcome job.Webhook) {
+	for _, o := range all {
+		o.Settled(j, outcome)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
 
 // limitParts holds what decides how fast a target or a user is served.
@@ -84,16 +85,16 @@ func (w *limitWiring) connect(ctx context.Context) error {
 func (w *limitWiring) addBackendPauses(ctx context.Context) error {
 	cfg := pauses.Config{Pools: w.pool.registry, Hosts: w.jobs.targets, Store: w.storage.store, Logger: w.deps.Logger}
 	cfg.Released = func() { w.jobs.queue.Reconfigure(nil) }
+	cfg.RouteHosts = func() []string { return w.currentRoutes().Hosts() }
+	others := w.peers.fanout
+	others.Census = senders{others.Census, w.peers}
+	cfg.NodeID, cfg.Fanout = w.cfg.memberID(), &others
 	if w.peers.cluster != nil {
-		cfg.Peers, cfg.MaySend = w.peers.cluster, w.peers.cluster.MaySend
+		cfg.Peers, cfg.Refuses = w.peers.cluster, w.peers.census.Refuses
+		cfg.Unlisted = func() bool { return w.storage.replicator != nil && len(w.storage.replicator.Strangers()) > 0 }
 	}
 	if w.peers.regions != nil {
 		cfg.Regions, cfg.Region = exchange.Regions{Router: w.peers.regions}, w.cfg.Regions.Self
-		cfg.RouteHosts = func() []string { return w.currentRoutes().Hosts() }
-		cfg.LostRegions = func() []string {
-			lost, _ := w.peers.fanout.Census.Lost(false)
-			return lost
-		}
 		cfg.Receivers = func() (regions []string) {
 			if w.peers.failover != nil {
 				regions, _ = w.peers.failover.Receivers(w.cfg.QueuedTTL())
@@ -122,6 +123,23 @@ func (w *limitWiring) addBackendPauses(ctx context.Context) error {
 	w.register(f)
 	return nil
 }
+
+// senders is the census for pauses and limits. A node or a region that was taken over may only be cut off, and still send requests.
+type senders struct {
+	fanout.Census
+	peers *peerParts
+}
+
+func (s senders) Away(context.Context, []string, bool) []string {
+	if s.peers.cluster == nil {
+		return nil
+	}
+	return s.peers.cluster.MaySend()
+}
+
+func (s senders) Cleared(id string) bool { return s.peers.census.Dead(id) }
+
+func (senders) Retired(string) bool { return false }
 
 // addKnownHosts stores and shares the hosts that have responded.
 func (w *limitWiring) addKnownHosts(ctx context.Context) error {

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -30,6 +31,7 @@ type reportWiring struct {
 	storage   *storageParts
 	transport *transportParts
 	telemetry *telemetryParts
+	limits    *limitParts
 	jobs      *jobParts
 	peers     *peerParts
 	intake    *intakeParts
@@ -37,12 +39,28 @@ type reportWiring struct {
 	reloads   *reloader
 }
 
-func (w *reportWiring) build(context.Context) error {
+func (w *reportWiring) build(ctx context.Context) error {
 	w.register(feature{Name: "readings", Health: w.health, Measure: w.measure})
 	w.addUserReport()
 	w.addTrafficReport()
 	w.addConsole()
-	return w.addFleet()
+	return errors.Join(w.addUndelivered(ctx), w.addFleet())
+}
+
+// addUndelivered keeps the notices of webhooks through a restart.
+func (w *reportWiring) addUndelivered(ctx context.Context) error {
+	records := w.storage.pairs
+	if records == nil {
+		return nil
+	}
+	if err := w.jobs.undelivered.Load(ctx, records); err != nil {
+		return fmt.Errorf("read the undelivered webhooks: %w", err)
+	}
+	w.register(feature{Name: "undelivered webhooks", Run: func(ctx context.Context) error {
+		w.jobs.undelivered.KeepSaved(ctx, records)
+		return nil
+	}})
+	return nil
 }
 
 func (w *reportWiring) health(h *api.Health) {
@@ -165,13 +183,25 @@ func (w *reportWiring) checks(ctx context.Context) diagnosis.Checks {
 			c.Setting = "AQUIFER_FLY_REGIONS"
 		}
 	}
-	c.Outages = w.jobs.targets.Outages(self.ID)
+	c.Outages, c.Conditions = w.jobs.targets.Outages(self.ID), w.conditions(ctx)
+	c.StoreFull = w.storage.overLimit()
 	for _, f := range w.features {
 		if f.Diagnose != nil {
 			f.Diagnose(&c.Findings)
 		}
 	}
 	return c
+}
+
+// conditions returns the node's undelivered webhooks, pauses and overrides.
+func (w *reportWiring) conditions(ctx context.Context) (all []diagnosis.Condition) {
+	for _, e := range w.jobs.undelivered.Latest(ctx, w.storage.store.Get) {
+		all = append(all, diagnosis.Condition{Kind: string(e.State), Name: e.Receiver, At: e.At})
+	}
+	for _, o := range w.limits.pauses.InEffect(w.limits.policy.Overrides()) {
+		all = append(all, diagnosis.Condition(o))
+	}
+	return all
 }
 
 func (w *reportWiring) valkeyServers() (servers []fleet.Valkey) {

@@ -202,12 +202,17 @@ func (w *storageWiring) addDiskWatch() {
 	w.register(feature{Name: "disk watch", Run: watcher.Run})
 }
 
+// overLimit reports whether the store has reached AQUIFER_DB_MAX_BYTES.
+func (p *storageParts) overLimit() bool {
+	v := p.gate.View()
+	return v.DBMaxBytes > 0 && v.DBBytes >= v.DBMaxBytes
+}
+
 // addRetention lets a lowered retention free a full store. A default deletes nothing early, because a node that has started
 // without its usual settings must not lose results.
 func (w *storageWiring) addRetention() {
 	s := &retention.Sweeper{Logger: w.deps.Logger, Full: func() bool {
-		v := w.gate.View()
-		return v.DBMaxBytes > 0 && v.DBBytes >= v.DBMaxBytes || w.gate.DiskIsFull() || storeFull(w.local)
+		return w.overLimit() || w.gate.DiskIsFull() || storeFull(w.local)
 	}}
 	if w.cfg.hasCompletedTTL() {
 		s.CompletedTTL = w.cfg.CompletedTTL()

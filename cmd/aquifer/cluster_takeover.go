@@ -30,7 +30,9 @@ func (c *takeoverCommand) Run(p *process, node *client.Client) error {
 		err = printJSON(p.stdout, t)
 	case t.Move != nil:
 		_, err = fmt.Fprintf(p.stdout, "%s took over %d jobs of %s\n", printable(t.Move.To), t.Jobs, printable(t.Node))
-		fmt.Fprintln(p.stderr, "Jobs without a copy in Valkey stay on their disks. `aquifer fleet` counts them.")
+		if t.Move.Uncopied > 0 {
+			fmt.Fprintf(p.stderr, "It also held %s without a copy in Valkey, which no other node can run.\n", plural(t.Move.Uncopied, "job"))
+		}
 	default:
 		_, err = fmt.Fprintf(p.stdout, "took over %d jobs of %s\n", t.Jobs, printable(t.Node))
 	}

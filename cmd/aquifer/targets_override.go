@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -31,8 +30,8 @@ type limitCommand struct {
 	MaxConcurrent *int           `xor:"concurrent" placeholder:"N" help:"Requests in flight."`
 	For           *time.Duration `xor:"for" placeholder:"TIME" help:"Remove the override after this long, such as 30m (default: never)."`
 	Clear         bool           `xor:"rps,concurrent,for" help:"Remove the override."`
-	Fleet         bool           `help:"Give each running node of every region this override."`
-	Host          nonEmpty       `arg:"" name:"host" help:"HOST[:PORT] as in a job's URL, pool@ID, or the name of a route for its host."`
+	Host          nonEmpty       `arg:"" name:"host" help:"HOST[:PORT], a URL, pool@ID, or the name of a route for its host."`
+	scopeFlags
 	targetFlags
 }
 
@@ -52,26 +51,20 @@ func (c *limitCommand) Run(p *process, remote *client.Client) error {
 	}
 	ctx := context.Background()
 	host := resolveRoute(ctx, remote, string(c.Host))
-	scope := ""
-	if c.Fleet {
-		scope = client.ScopeFleet
-	}
+	scope := c.scope("")
 	list, err := remote.LimitTargetIn(ctx, scope, host, limits)
 	if err != nil {
 		return c.explain(err)
 	}
-	// The node accepts any host, so a misspelled one would otherwise go unnoticed.
 	if len(list.Targets) == 0 || list.Targets[0].Target == "" {
-		fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s; aquifer targets lists the hosts\n", printable(host))
+		warnIfUnused(p, remote, scope, host, "; aquifer targets lists the hosts")
 	}
-	if list.OnlyThisNode {
-		fmt.Fprintln(p.stderr, "aquifer: warning: other nodes send too, and keep their limits; add --fleet to change those of each node")
-	}
+	reportLeftOut(p, list)
 	if err := c.print(p.stdout, list.Targets); err != nil {
 		return err
 	}
-	if list.Scope != scope {
-		return errors.New("the node runs an earlier release, which has ignored --fleet; repeat the command at each node without it")
+	if list.Scope != scope && !c.Node {
+		return errors.New("the node runs an earlier release, and has changed only itself; send the command to an upgraded node, or to each with --node")
 	}
 	return checkConfirmed(list)
 }
@@ -79,11 +72,12 @@ func (c *limitCommand) Run(p *process, remote *client.Client) error {
 func (*limitCommand) examples() string {
 	return `Examples:
   aquifer targets limit api.example.com --rpm 300 --max-concurrent 4
-  aquifer targets limit api.example.com --rps 1 --for 30m
-  aquifer targets limit api.example.com --clear
+  aquifer targets limit api.example.com --rps 1 --for 30m --fleet
+  aquifer targets limit api.example.com --clear --fleet
 
 Each command replaces the host's earlier override, so a limit that it omits returns to the configured one.
-An override survives restarts and applies only to the node at --server. With --fleet, each node gets the
-whole limit, so three nodes may send three times as much. With tokens, it needs an admin token.
+An override survives restarts and applies only to the node at --server. With --region or --fleet, it also
+covers nodes that start later. Each node gets the whole limit, so three may send three times as much.
+A node follows the latest command that covers it. With tokens, it needs an admin token.
 `
 }

@@ -22,10 +22,9 @@ const wholeHost = "all calls"
 
 // pauseFlags are common to pause and resume.
 type pauseFlags struct {
-	Name  nonEmpty `arg:"" name:"name" help:"A route, a backend's name or address, HOST[:PORT] as in a job's URL, or pool@ID."`
+	Name  nonEmpty `arg:"" name:"name" help:"A route, a backend's name or address, HOST[:PORT], a URL, or pool@ID."`
 	Route nonEmpty `placeholder:"ROUTE" help:"Look for the backend only in this route."`
-	Fleet bool     `xor:"regions" help:"Include the other regions: the host, or their backends at the same address."`
-	Node  bool     `xor:"regions" help:"Change a host only on the node at --server."`
+	scopeFlags
 	targetFlags
 }
 
@@ -51,14 +50,14 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ clien
 	case unseen && len(shown.Backends) > 0:
 		shown.Targets = nil
 	case unseen && route == "" && list.PendingWebhooks == 0:
-		fmt.Fprintf(p.stderr, "aquifer: warning: the node has no recent job for %s, and no such route or backend; "+
-			"aquifer status lists the names\n", printable(name))
+		warnIfUnused(p, remote, f.scope(client.ScopeRegion), name, ", and no such route or backend; aquifer status lists the names")
 	}
 	if list.PendingWebhooks > 0 {
 		fmt.Fprintf(p.stderr, "resumed %s to %s\n", plural(list.PendingWebhooks, "webhook"), printable(name))
 	}
 	if list.OnlyThisNode && !f.Node {
 		fmt.Fprintf(p.stderr, "aquifer: warning: %s is another server at each node, so its pause covers only this one\n", printable(name))
+		list.OnlyThisNode, list.LeftOut = false, nil // no flag includes the others
 	}
 	if err := f.printList(p, shown); err != nil || !f.Fleet {
 		return list, isHost, err
@@ -68,13 +67,7 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ clien
 
 // send requests the change. An earlier release knows only the scope fleet, and is then asked for its default.
 func (f pauseFlags) send(ctx context.Context, remote *client.Client, name, route string, paused bool) (client.TargetList, error) {
-	scope := client.ScopeRegion
-	if f.Fleet {
-		scope = client.ScopeFleet
-	} else if f.Node {
-		scope = client.ScopeNode
-	}
-	list, err := remote.SetPausedIn(ctx, scope, name, route, paused)
+	list, err := remote.SetPausedIn(ctx, f.scope(client.ScopeRegion), name, route, paused)
 	if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), "scope must be fleet or absent") {
 		return remote.SetPaused(ctx, name, route, paused)
 	}
@@ -150,7 +143,7 @@ func checkRegions(paused, now client.TargetList) error {
 // pauseCommand stops dispatch to a host or a backend.
 type pauseCommand struct {
 	Wait  bool `help:"Wait until its requests in flight have finished."`
-	Local bool `xor:"regions" help:"Ignore other regions that use the same address."`
+	Local bool `xor:"scope" help:"Ignore other regions that use the same address."`
 	pauseFlags
 }
 
@@ -158,6 +151,9 @@ func (c *pauseCommand) Run(p *process, remote *client.Client) error {
 	paused, isHost, err := c.set(p, remote, true)
 	if err != nil {
 		return err
+	}
+	if isHost && !c.Local {
+		reportLeftOut(p, paused)
 	}
 	if c.Wait {
 		err = c.wait(p, remote, paused)
@@ -235,7 +231,10 @@ type resumeCommand struct{ pauseFlags }
 func (c *resumeCommand) Run(p *process, remote *client.Client) error {
 	// The node follows other regions only while a backend is paused. The list serves a warning, so its error does not stop the resume.
 	before, _ := remote.ListTargets(context.Background())
-	resumed, _, err := c.set(p, remote, false)
+	resumed, isHost, err := c.set(p, remote, false)
+	if isHost {
+		reportLeftOut(p, resumed)
+	}
 	if err == nil {
 		err = c.checkNodes(remote, resumed)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -16,23 +17,32 @@ func (h *handler) pause(w http.ResponseWriter, r *http.Request) int { return h.s
 // resume serves POST /targets/{host}/resume.
 func (h *handler) resume(w http.ResponseWriter, r *http.Request) int { return h.setPaused(w, r, false) }
 
-// The scopes of an override, besides scopeNode.
-const scopeRegion, scopeFleet = "region", "fleet"
+// overrideScope returns the parameter scope, or "" if it is absent.
+func overrideScope(r *http.Request) (fanout.Scope, error) {
+	return fanout.ParseScope(r.URL.Query().Get("scope"), "")
+}
 
-func overrideScope(r *http.Request) (string, error) {
-	scope := r.URL.Query().Get("scope")
-	if !slices.Contains([]string{"", scopeNode, scopeRegion, scopeFleet}, scope) {
-		return "", fault.New(fault.Invalid, "scope must be node, region, fleet or absent, got %.64q", scope)
+// leftOut returns the other nodes and regions that a scope does not cover.
+func (h *handler) leftOut(scope fanout.Scope) (names []string) {
+	if h.Peers == nil || scope == fanout.Fleet {
+		return nil
 	}
-	return scope, nil
+	if scope != fanout.Region {
+		names = slices.Sorted(slices.Values(h.Peers.Members.PeerIDs()))
+	}
+	for _, region := range h.Peers.OtherRegions() {
+		names = append(names, fanout.Missing{Region: region}.String())
+	}
+	return names
 }
 
 // pauseRequest is a pause or a resume of a host, of backends, or of both.
 type pauseRequest struct {
-	host, scope string
-	backends    pauses.Selection
-	paused      bool
-	isRoute     bool // the request names the host by its route, which stands for other servers in other regions
+	host     string
+	scope    fanout.Scope
+	backends pauses.Selection
+	paused   bool
+	isRoute  bool // the request names the host by its route, which stands for other servers in other regions
 }
 
 func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool) int {
@@ -40,7 +50,7 @@ func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool)
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	list := targetList{Targets: []Target{}, Scope: q.scope}
+	list := targetList{Targets: []Target{}, Scope: string(q.scope)}
 	if receivers, ok := h.Targets.(interface{ PendingWebhooks(host string) int }); ok && !paused && q.host != "" {
 		list.PendingWebhooks = receivers.PendingWebhooks(q.host)
 	}
@@ -49,7 +59,12 @@ func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool)
 	}
 	if q.host != "" {
 		list.Targets = append(list.Targets, h.Targets.Target(q.host)...)
-		list.OnlyThisNode = list.Backends == nil && h.Pauses.OthersSend()
+		if list.Backends == nil {
+			list.LeftOut = h.leftOut(fanout.Node)
+			list.OnlyThisNode = len(list.LeftOut) > 0
+		} else if !q.isRoute && q.scope != fanout.Fleet {
+			list.LeftOut = h.leftOut(fanout.Region)
+		}
 	}
 	return writeJSON(w, http.StatusOK, list)
 }
@@ -64,9 +79,9 @@ func (h *handler) readPause(r *http.Request, paused bool) (q pauseRequest, err e
 	q.paused, q.isRoute = paused, q.host != named || r.URL.Query().Has("route")
 	switch {
 	case err != nil:
-	case q.scope == scopeFleet && h.Regions != nil && q.backends.Empty() && !h.Pauses.Shares(q.host):
+	case q.scope == fanout.Fleet && h.Regions != nil && q.backends.Empty() && !h.Pauses.Shares(q.host):
 		err = fault.New(fault.Invalid, "with the scope fleet, the target must not be a loopback host, got %.200q", name)
-	case q.scope != scopeNode || q.backends.Empty():
+	case q.scope != fanout.Node || q.backends.Empty():
 	case q.host == "":
 		err = fault.New(fault.Invalid, "with the scope node, the target must be a host or a route, got the backend %.200q", name)
 	case !paused && !h.Pauses.WithPausedRoute(pauses.Selection{}, q.host).Empty():
@@ -80,8 +95,8 @@ func (h *handler) readPause(r *http.Request, paused bool) (q pauseRequest, err e
 }
 
 func (h *handler) applyPause(ctx context.Context, q pauseRequest) (status pauses.Status, err error) {
-	fleet := q.scope == scopeFleet
-	wide := (fleet || q.scope == scopeRegion) && !h.Pauses.Alone()
+	fleet := q.scope == fanout.Fleet
+	wide := (fleet || q.scope == fanout.Region) && !h.Pauses.Alone()
 	var others []pauses.RegionView
 	if fleet && !q.backends.Empty() { // first, so that the states that Set collects are those after the change
 		others = h.Pauses.SetInRegions(ctx, q.backends, q.paused)
@@ -102,7 +117,7 @@ func (h *handler) applyPause(ctx context.Context, q pauseRequest) (status pauses
 			status.OtherRegions = others
 		}
 	case wide && !q.paused:
-		status.MissingNodes = h.Pauses.Broadcast(ctx, q.host, nil, false)
+		status.MissingNodes, err = h.Pauses.EndWaits(ctx, q.host)
 	}
 	if err == nil && q.host != "" {
 		err = h.Targets.Pause(ctx, q.host, q.paused)
@@ -129,7 +144,8 @@ func (h *handler) resolvePause(r *http.Request) (host string, backends pauses.Se
 		return routeHost, h.Pauses.SelectRoute(routeHost), nil
 	}
 	backends = h.Pauses.Select("", name)
-	alsoHost := knownHost || backends.ByAddress && err == nil // jobs may go to it without a route
+	_, isURL := httpURL(name)
+	alsoHost := !isURL && (knownHost || backends.ByAddress && err == nil) // jobs may go to it without a route
 	if backends.Empty() || alsoHost {
 		return host, h.Pauses.WithPausedRoute(backends, host), err
 	}

@@ -5,7 +5,9 @@ import (
 	"context"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -14,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -112,6 +115,8 @@ type targetList struct {
 
 	PendingWebhooks int  `json:"pending_webhooks,omitzero"` // before a resume
 	OnlyThisNode    bool `json:"only_this_node,omitzero"`   // there are other nodes, which a change does not cover
+	// LeftOut names those nodes, and the regions that a change does not cover.
+	LeftOut []string `json:"left_out,omitempty"`
 }
 
 // target serves GET /targets/{host}.
@@ -127,12 +132,32 @@ func (h *handler) target(w http.ResponseWriter, r *http.Request) int {
 	return writeJSON(w, http.StatusOK, targetList{Targets: found})
 }
 
+// hostOf returns the host that a request's path names. The path of a URL does not count, because an override covers a whole host.
 func hostOf(r *http.Request) (string, error) {
-	return targetHost("the target", r.PathValue("host"))
+	name := r.PathValue("host")
+	if u, ok := httpURL(name); ok {
+		name = u.Host
+	}
+	return targetHost("the target", name)
 }
 
-// targetHost returns the canonical form of a name that a client gives for a target: a host, or pool@<id>.
+func httpURL(name string) (*url.URL, bool) {
+	u, err := url.Parse(name)
+	return u, err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""
+}
+
+// targetHost returns the canonical form of a name that a client gives for a target: a host, its URL, pool@<id> or pool:<id>.
+// It rejects a URL with a path, with which a filter would select more jobs than it seems to.
 func targetHost(field, name string) (string, error) {
+	if u, ok := httpURL(name); ok {
+		if strings.Trim(u.Path, "/")+u.RawQuery != "" {
+			return "", fault.New(fault.Invalid, "%s selects a whole host, so it must be %s, got %q", field, u.Host, name)
+		}
+		name = u.Host
+	}
+	if id, ok := job.PoolOfTarget(name); ok && !job.ValidHost(name) { // pool:8000 is a host
+		name = job.PoolHost(id)
+	}
 	if id, ok := job.PoolOfHost(name); ok {
 		return name, job.CheckPoolID("the pool's ID", id)
 	}
@@ -149,15 +174,15 @@ func (h *handler) applyLimits(w http.ResponseWriter, r *http.Request, o store.Ov
 	if err = cmp.Or(err, scopeErr); err == nil {
 		err = h.Targets.Limit(r.Context(), host, o)
 	}
+	reach := cmp.Or(scope, fanout.Node)
+	list := targetList{Scope: string(scope), LeftOut: h.leftOut(reach)}
+	if err == nil && !h.Pauses.Alone() { // only now, so that a host beyond the limit on overrides gets no record
+		list.MissingNodes, err = h.Pauses.Limit(r.Context(), reach, host, o)
+	}
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	list := targetList{Targets: append([]Target{}, h.Targets.Target(host)...), Scope: scope}
-	if scope == "" || scope == scopeNode || h.Pauses.Alone() {
-		list.OnlyThisNode = h.Pauses.OthersSend()
-	} else {
-		list.MissingNodes = h.Pauses.Broadcast(r.Context(), host, &o, scope == scopeFleet)
-	}
+	list.Targets, list.OnlyThisNode = append([]Target{}, h.Targets.Target(host)...), reach == fanout.Node && len(list.LeftOut) > 0
 	return writeJSON(w, http.StatusOK, list)
 }
 

@@ -15,6 +15,8 @@ type RegionMove struct {
 	// drain, Left also counts WebSocket transcripts.
 	Jobs int `json:"jobs"`
 	Left int `json:"left"`
+	// Uncopied counts the jobs that a takeover cannot see, because they had no copy when their nodes last reported.
+	Uncopied int `json:"uncopied,omitzero"`
 	// Done reports that nothing is left, and Blocked that the rest cannot move. Obstacles says why, and what to do.
 	Done      bool     `json:"done"`
 	Blocked   bool     `json:"blocked"`

@@ -77,7 +77,7 @@ const (
 	ScopeFleet  = "fleet"  // every node of every region
 )
 
-// LimitTargetIn is LimitTarget for each running node of a scope.
+// LimitTargetIn is LimitTarget for each node of a scope, including those that start later.
 func (c *Client) LimitTargetIn(ctx context.Context, scope, host string, l TargetLimits) (TargetList, error) {
 	query := queryOf(map[string]string{"scope": scope})
 	return fetch[TargetList](ctx, c, request{method: http.MethodPut, path: targetPath(host) + "/limits", query: query, body: l})
@@ -100,6 +100,8 @@ type TargetList struct {
 	OtherRegions []RegionBackend `json:"other_regions,omitzero"`
 	// OnlyThisNode is set if there are other nodes, which a change does not cover.
 	OnlyThisNode bool `json:"only_this_node,omitzero"`
+	// LeftOut names the other nodes and regions that the change of a host does not cover. A region's name follows the word "region".
+	LeftOut []string `json:"left_out,omitzero"`
 	// Scope repeats the scope of a change, unless the node runs an earlier release and has ignored it.
 	Scope string `json:"scope,omitzero"`
 	// PendingWebhooks is how many webhooks the node had for a host when it was resumed.

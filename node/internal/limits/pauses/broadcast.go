@@ -5,61 +5,71 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// BroadcastPath is where a node serves the changes that have no record, and so reach only the nodes that run at the time.
+// BroadcastPath is where a node receives a command that limits a host, or ends its waits.
 const BroadcastPath = "/internal/targets/override"
 
 // broadcast is the request and the response at BroadcastPath.
 type broadcast struct {
 	Host     string          `cbor:"1,keyasint,omitempty"`
-	Limits   *store.Override `cbor:"2,keyasint,omitempty"`
+	Limits   *store.Override `cbor:"2,keyasint,omitempty"` // nil to end the waits
 	ToRegion bool            `cbor:"3,keyasint,omitempty"` // the receiver passes it on to its members
 	Missing  []string        `cbor:"4,keyasint,omitempty"` // those of them that have not confirmed it
+
+	// v0.10.0 lacks these fields. Records has the record of Limits, and Latest is the time of the command that the responders now follow.
+	Records records `cbor:"5,keyasint,omitempty"`
+	Latest  int64   `cbor:"6,keyasint,omitempty"`
 }
 
-// Broadcast overrides a host's limits at the other members, and with fleet at the nodes of other regions. With nil limits, it ends the
-// waits that the host has asked for. It returns the nodes and regions that have not confirmed the change.
-func (s *Service) Broadcast(ctx context.Context, host string, limits *store.Override, fleet bool) (missing []string) {
+// EndWaits ends the waits that a host has asked for, in the whole region. It returns the nodes that have not confirmed that.
+func (s *Service) EndWaits(ctx context.Context, host string) (missing []string, err error) {
+	response, err := s.broadcast(ctx, fanout.Region, broadcast{Host: host})
+	return response.Missing, err
+}
+
+// broadcast applies a request at the running nodes of a scope, and combines their responses.
+func (s *Service) broadcast(ctx context.Context, scope fanout.Scope, request broadcast) (response broadcast, _ error) {
 	ctx = context.WithoutCancel(ctx)
-	if s.cfg.Peers != nil {
-		ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
-		defer cancel()
-		_, missing = exchange.AskAll(s.cfg.Peers, func(id string) (broadcast, error) {
-			return exchange.Send(ctx, s.cfg.Peers, id, BroadcastPath, broadcast{Host: host, Limits: limits})
-		})
-	}
-	if fleet && s.cfg.Regions != nil {
-		ctx, cancel := context.WithTimeout(ctx, regionTimeout)
-		defer cancel()
-		responses, silent := exchange.AskAll(s.cfg.Regions, func(region string) (broadcast, error) {
-			return exchange.Send(ctx, s.cfg.Regions, region, BroadcastPath, broadcast{Host: host, Limits: limits, ToRegion: true})
-		})
-		for _, r := range responses {
-			missing = append(missing, r.Missing...)
-		}
-		for _, region := range append(silent, s.cfg.LostRegions()...) {
-			missing = append(missing, "region "+region)
+	send := func(peers exchange.Peers, toRegion bool) func(context.Context, string) (broadcast, error) {
+		sent := request
+		sent.ToRegion = toRegion
+		return func(ctx context.Context, id string) (broadcast, error) {
+			return exchange.Send(ctx, peers, id, BroadcastPath, sent)
 		}
 	}
-	return s.unconfirmed(missing)
+	result, err := fanout.Ask(ctx, s.cfg.Fanout, fanout.Request[broadcast]{
+		Scope: scope, Timeout: exchangeTimeout, Member: send(s.cfg.Peers, false), Region: send(s.cfg.Regions, true),
+		Self: func(ctx context.Context) (broadcast, error) { return s.applyBroadcast(ctx, request) },
+	})
+	response.Missing = s.withoutStopped(ctx, fanout.Names(result.Missing))
+	for _, r := range result.All() {
+		response.Missing, response.Latest = append(response.Missing, r.Missing...), max(response.Latest, r.Latest)
+	}
+	return response, err
+}
+
+func (s *Service) applyBroadcast(ctx context.Context, request broadcast) (response broadcast, err error) {
+	switch {
+	case request.Limits == nil:
+		return response, s.cfg.Hosts.EndWaits(ctx, request.Host)
+	case request.Records == nil: // from v0.10.0, which does not say what the command covers
+		_, err = s.Limit(ctx, fanout.Node, request.Host, *request.Limits)
+		return response, err
+	}
+	s.merge(request.Records)
+	response.Latest = s.followed(s.current().limits(), request.Host).SetAt
+	return response, s.save(ctx, writeTimeout)
 }
 
 // ServeBroadcast serves BroadcastPath.
 func (s *Service) ServeBroadcast(w http.ResponseWriter, r *http.Request) {
-	exchange.Serve(w, r, func(request broadcast) (response broadcast, _ error) {
+	exchange.Serve(w, r, func(request broadcast) (broadcast, error) {
 		if request.ToRegion {
-			response.Missing = s.Broadcast(r.Context(), request.Host, request.Limits, false)
+			return s.broadcast(r.Context(), fanout.Region, request)
 		}
-		if request.Limits == nil {
-			return response, s.cfg.Hosts.EndWaits(context.WithoutCancel(r.Context()), request.Host)
-		}
-		return response, s.cfg.Hosts.Limit(r.Context(), request.Host, *request.Limits)
+		return s.broadcast(r.Context(), fanout.Node, request)
 	})
-}
-
-// OthersSend reports whether the node has a peer or another region at present. s may be nil.
-func (s *Service) OthersSend() bool {
-	return s != nil && (s.cfg.Peers != nil && len(s.cfg.Peers.PeerIDs()) > 0 || s.cfg.Regions != nil && len(s.cfg.Regions.PeerIDs()) > 0)
 }

@@ -54,7 +54,7 @@ func (rs records) forRegions(self string) records {
 		if host, ok := routeHost(key); ok {
 			key = regionKey(host, self)
 		}
-		if strings.Contains(key, inRegion) {
+		if l, isLimit := parseLimit(key, r); isLimit && l.isShared() || strings.Contains(key, inRegion) {
 			shared[key] = later(r, shared[key])
 		}
 	}
@@ -87,7 +87,7 @@ func (s *Service) SetHost(ctx context.Context, host string, sel Selection, pause
 		}
 		s.refreshRegions(ctx)
 		status := s.Status(sel)
-		if status.MissingNodes = s.unconfirmed(status.MissingNodes); fleet {
+		if status.MissingNodes = s.unconfirmed(ctx); fleet {
 			status.OtherRegions = hostViews(request.Hosts, responses, regions)
 		} else if paused {
 			unaware := slices.DeleteFunc(regions, func(r string) bool { return responses[r].Records != nil || !s.cfg.MayTakeOver(r) })
@@ -137,21 +137,12 @@ func (s *Service) outdated(host string, paused, fleet bool) bool {
 
 // share exchanges the records of hosts with the other regions. It returns their responses, and all regions that should have responded.
 func (s *Service) share(ctx context.Context, request regionMessage) (responses map[string]regionMessage, regions []string) {
-	if s.cfg.Regions == nil {
-		return nil, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, regionTimeout)
-	defer cancel()
 	request.Records = s.current().forRegions(s.cfg.Region)
-	responses, regions = exchange.AskAll(s.cfg.Regions, func(region string) (regionMessage, error) {
+	return askEachRegion(ctx, s, func(ctx context.Context, region string) (regionMessage, error) {
 		response, err := exchange.Send(ctx, s.cfg.Regions, region, RegionPath, request)
 		s.merge(response.Records)
 		return response, err
 	})
-	regions = slices.AppendSeq(regions, maps.Keys(responses))
-	regions = append(regions, s.cfg.LostRegions()...)
-	slices.Sort(regions)
-	return responses, slices.Compact(regions)
 }
 
 // refreshHosts shares the records while a host is paused, and returns the other regions' states of those that the fleet has paused.
@@ -187,7 +178,7 @@ func (s *Service) serveHosts(ctx context.Context, request regionMessage) (respon
 	}
 	response = regionMessage{Records: s.current().forRegions(s.cfg.Region), Views: make(map[string]View)}
 	for _, host := range request.Hosts {
-		if status := s.Status(s.SelectRoute(host)); len(status.Backends) > 0 && len(s.unconfirmed(status.MissingNodes)) == 0 {
+		if status := s.Status(s.SelectRoute(host)); len(status.Backends) > 0 && len(s.unconfirmed(ctx)) == 0 {
 			response.Views[routeKey(host)] = s.sumViews([]Backend{s.routeTo(host)})
 		}
 	}

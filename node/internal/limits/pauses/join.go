@@ -2,11 +2,16 @@ package pauses
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
+
+// joinPatience is how long a node that starts holds its jobs for silent members. After that, a lost peer must not stop its work.
+const joinPatience = 30 * time.Second
 
 // join gets the changes that the node has missed, and then lets it send. A node without peers asks the other regions.
 func (s *Service) join(ctx context.Context) {
@@ -24,17 +29,30 @@ func (s *Service) join(ctx context.Context) {
 	s.mu.Lock()
 	s.joining = false
 	s.apply()
-	informed := len(s.reports) > 0
 	s.mu.Unlock()
+	informed := s.heardFromInformed()
 	for !informed && s.cfg.Regions != nil && waiting.Err() == nil {
 		responses, _ := s.share(waiting, regionMessage{})
 		if informed = len(responses) > 0 || s.cfg.Regions.AllAsleep(); !informed {
 			ctxtime.Sleep(waiting, readyInterval)
 		}
 	}
-	_ = s.applyRoutes(ctx) // likewise
+	_ = s.applyRoutes(ctx)               // likewise
+	s.awaiting.Store(s.cfg.Peers != nil) // release decides
 	s.starting.Store(false)
 	s.release(ctx, asked)
+}
+
+// heardFromInformed reports whether a peer that had the cluster's records has responded to the latest exchange.
+func (s *Service) heardFromInformed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.reports {
+		if !r.Uninformed {
+			return true
+		}
+	}
+	return false
 }
 
 // AwaitJoin waits out the node's first exchange, during which Holds would rule out a direct attempt. s may be nil.
@@ -45,13 +63,11 @@ func (s *Service) AwaitJoin(ctx context.Context) {
 	chans.Await(ctx, s.joined)
 }
 
-// Holds reports whether a host's jobs must wait, because the node may have missed its pause. A node that has not found its cluster
-// within a second runs its jobs until it does. Holds takes no lock of the Service, so a queue may call it. s may be nil.
+// Holds reports whether a host's jobs must wait, because the node may have missed its pause or its limit. Calls of routes wait only for
+// the first exchange, so that a site outlasts the loss of its other nodes. Holds takes no lock of the Service, so a queue may call it.
+// s may be nil.
 func (s *Service) Holds(host string) bool {
-	if s == nil || !s.starting.Load() && (!s.uninformed.Load() || len(s.cfg.Peers.PeerIDs()) == 0) {
-		return false
-	}
-	if _, isPool := job.PoolOfHost(host); isPool || isLoopback(host) { // apply holds the pools
+	if s == nil || !s.starting.Load() && !s.awaitsPeers(host) {
 		return false
 	}
 	s.held.Store(true)
@@ -59,13 +75,28 @@ func (s *Service) Holds(host string) bool {
 	return true
 }
 
-// release lets the held jobs start. asked is the result of an exchange.
+func (s *Service) awaitsPeers(host string) bool {
+	if !s.uninformed.Load() {
+		return false
+	}
+	if _, isPool := job.PoolOfHost(host); isPool || isLoopback(host) {
+		return false
+	}
+	if s.awaiting.Load() {
+		return !slices.Contains(s.cfg.RouteHosts(), host)
+	}
+	return len(s.cfg.Peers.PeerIDs()) > 0
+}
+
+// release lets the held jobs start, unless a silent member may have records that the node lacks. asked is the result of an exchange.
 func (s *Service) release(ctx context.Context, asked bool) {
-	if asked {
+	mayLack := s.uninformed.Load() && !s.heardFromInformed()
+	awaits := mayLack && time.Since(s.loadedAt) < joinPatience && (s.cfg.Unlisted() || len(s.unconfirmed(ctx)) > 0)
+	if asked && !awaits {
 		_ = s.applyRoutes(ctx) // Run tries again
 		s.uninformed.Store(false)
 	}
-	if s.held.Swap(false) {
+	if s.awaiting.Store(awaits); s.held.Swap(false) {
 		s.cfg.Released()
 	}
 }

@@ -102,3 +102,25 @@ func TestOnlyRecordsOfFormerBackendsAreDropped(t *testing.T) {
 		t.Errorf("kept %d records, and %+v", len(kept), kept["llm/eu"])
 	}
 }
+
+// v0.10.0 keeps only the key and the time of a record, and returns the ones that it has stored after a rollback.
+func TestOnlyTheLatestLimitOfEachScopeIsKept(t *testing.T) {
+	key := func(scope string, rps float64) string {
+		return limit{limitName{scope, "pool@a b"}, store.Override{RPS: rps}}.key()
+	}
+	rs := records{
+		key("iad", 1): {At: 1}, key(allRegions, 2): {At: 2}, key(allRegions, 0.5): {At: 3}, key("", 4): {At: 4},
+		key(nodePrefix+"self", 5): {At: 5}, key(nodePrefix+"other", 6): {At: 6},
+	}
+	rs.dropReplacedLimits(nodePrefix + "self")
+	var kept []float64
+	for k, r := range rs {
+		l, _ := parseLimit(k, r)
+		if kept = append(kept, l.RPS); l.host != "pool@a b" || pausesHost(k, r) {
+			t.Errorf("%s was read as %+v", k, l)
+		}
+	}
+	if slices.Sort(kept); !slices.Equal(kept, []float64{0.5, 4, 5}) {
+		t.Errorf("kept %v", rs)
+	}
+}

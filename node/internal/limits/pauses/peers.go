@@ -2,12 +2,16 @@ package pauses
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"slices"
+	"sync"
+	"syscall"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
 
 // Path is where a node serves its peers' exchanges.
@@ -18,6 +22,7 @@ const (
 	// exchangeTimeout is the longest wait for a peer, and for the member list when the node starts.
 	exchangeTimeout = time.Second
 	readyInterval   = 10 * time.Millisecond
+	probeTimeout    = 500 * time.Millisecond
 )
 
 // Peers is the node's cluster.
@@ -31,18 +36,26 @@ type message struct {
 	Records records `cbor:"1,keyasint"`
 	// InFlight counts the responder's requests at each paused backend.
 	InFlight map[string]int `cbor:"2,keyasint,omitempty"`
+	// Uninformed means that the responder has just started too, and may lack records.
+	Uninformed bool `cbor:"3,keyasint,omitempty"`
 }
 
 // Run keeps the peers and the store up to date until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
 	s.join(ctx)
+	var limitsSentAt time.Time
 	for {
 		var tick <-chan time.Time
 		current := s.current()
 		paused := current.pauseAnyHost() || slices.ContainsFunc(s.cfg.Pools.Members(), current.paused)
-		s.release(ctx, (paused || s.uninformed.Load()) && s.exchange(ctx))
+		limited := current.limits().needExchange(limitsSentAt)
+		s.release(ctx, (paused || limited || s.uninformed.Load()) && s.exchange(ctx))
 		if paused {
 			s.refreshRegions(ctx)
+		}
+		if limited {
+			limitsSentAt = time.Now()
+			s.share(ctx, regionMessage{})
 		}
 		if len(current) > 0 || s.uninformed.Load() {
 			_ = s.save(ctx, exchangeInterval) // the next round tries again
@@ -62,30 +75,53 @@ func (s *Service) exchange(ctx context.Context) (asked bool) {
 	if s.cfg.Peers == nil || ctx.Err() != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
-	defer cancel()
 	sent := s.current()
-	responses, missing := exchange.AskAll(s.cfg.Peers, func(id string) (message, error) {
-		response, err := exchange.Send(ctx, s.cfg.Peers, id, Path, message{Records: sent})
-		if err == nil {
-			s.merge(response.Records)
-		}
-		return response, err
+	result, _ := fanout.Ask(ctx, s.cfg.Fanout, fanout.Request[message]{ // only Self could fail it
+		Scope: fanout.Region, Timeout: exchangeTimeout,
+		Member: func(ctx context.Context, id string) (message, error) {
+			response, err := exchange.Send(ctx, s.cfg.Peers, id, Path, message{Records: sent})
+			if err == nil {
+				s.merge(response.Records)
+			}
+			return response, err
+		},
 	})
-	maySend := s.unconfirmed(missing) // a static list keeps a forgotten member, which must not fail every drain of a backend
-	missing = slices.DeleteFunc(missing, func(id string) bool { return !slices.Contains(maySend, id) })
+	var silent []string
+	for _, m := range result.Missing {
+		if !errors.Is(m.Err, fanout.ErrAway) && (!errors.Is(m.Err, syscall.ECONNREFUSED) || !s.cfg.Refuses(ctx, m.Node)) {
+			silent = append(silent, m.Node)
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.reported, s.reports, s.missing = sent, responses, missing
-	return len(responses)+len(missing) > 0
+	s.reported, s.reports, s.missing, s.absent = sent, result.Members, silent, fanout.Names(result.Missing)
+	return len(s.cfg.Peers.PeerIDs()) > 0
 }
 
-// unconfirmed returns the nodes that may send without a change: the silent ones that are not dead, and those that are away.
-func (s *Service) unconfirmed(missing []string) []string {
-	if s.cfg.MaySend == nil {
-		return missing
+// unconfirmed returns the present and former members that may send without the records of the latest exchange.
+func (s *Service) unconfirmed(ctx context.Context) []string {
+	s.mu.Lock()
+	absent := s.absent
+	s.mu.Unlock()
+	return s.withoutStopped(ctx, absent)
+}
+
+// withoutStopped removes the members that do not run. Such a node asks for the records before it sends again.
+func (s *Service) withoutStopped(ctx context.Context, names []string) (left []string) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	stopped := make([]bool, len(names))
+	var probing sync.WaitGroup
+	for i, name := range names {
+		probing.Go(func() { stopped[i] = s.cfg.Refuses != nil && s.cfg.Refuses(ctx, name) })
 	}
-	return slices.Compact(slices.Sorted(slices.Values(s.cfg.MaySend(missing))))
+	probing.Wait()
+	for i, name := range names {
+		if !stopped[i] {
+			left = append(left, name)
+		}
+	}
+	return left
 }
 
 // ServeHTTP responds to a peer's exchange.
@@ -97,7 +133,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if err := s.applyRoutes(r.Context()); err != nil {
 			return message{}, err
 		}
-		response := message{Records: s.current(), InFlight: make(map[string]int)}
+		response := message{Records: s.current(), InFlight: make(map[string]int), Uninformed: s.starting.Load() || s.uninformed.Load()}
 		for _, b := range s.members(response.Records) {
 			if response.Records.paused(b) {
 				response.InFlight[b.key()] = b.InFlight

@@ -1,4 +1,4 @@
-// Package pauses holds the backends, routes and hosts that an operator has paused, for a whole cluster.
+// Package pauses holds the backends, routes and hosts that an operator has paused, and the limits of hosts, for a whole cluster.
 //
 // Each node stores the latest pause or resume of each backend, and the later one wins when two nodes exchange theirs. A node exchanges
 // them with all its peers when it starts, after a change, and each second while it has a paused backend. A node that has missed a
@@ -115,7 +115,7 @@ func (rs records) nextTime(now time.Time) int64 {
 }
 
 // with returns the later records of two sets. Beyond maxRecords, it drops the oldest that apply to none of the backends and
-// pause no host.
+// neither pause nor limit a host.
 func (rs records) with(others records, backends []Backend) records {
 	merged := make(records, len(rs))
 	maps.Copy(merged, rs)
@@ -126,7 +126,10 @@ func (rs records) with(others records, backends []Backend) records {
 		return merged
 	}
 	unused := maps.Clone(merged)
-	maps.DeleteFunc(unused, pausesHost)
+	maps.DeleteFunc(unused, func(key string, r record) bool {
+		l, isLimit := parseLimit(key, r)
+		return pausesHost(key, r) || isLimit && l.isActive()
+	})
 	for _, b := range backends {
 		delete(unused, b.key())
 		delete(unused, b.entryKey())

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -18,9 +19,6 @@ import (
 
 // RegionPath is where a node serves the requests of other regions.
 const RegionPath = "/internal/regions/pauses"
-
-// regionTimeout leaves a region time for an exchange between its members.
-const regionTimeout = 3 * exchangeTimeout
 
 // Regions reaches the other regions.
 type Regions interface {
@@ -76,21 +74,36 @@ func (s *Service) askRegions(ctx context.Context, rs records, change *bool) (vie
 	if s.cfg.Regions == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, regionTimeout)
-	defer cancel()
 	backends := slices.DeleteFunc(s.members(rs), func(b Backend) bool { return !rs.paused(b) })
-	byRegion, _ := exchange.AskAll(s.cfg.Regions, func(region string) ([]RegionView, error) {
+	byRegion, regions := askEachRegion(ctx, s, func(ctx context.Context, region string) ([]RegionView, error) {
 		return s.askRegion(ctx, region, backends, change), nil
 	})
-	if change != nil {
-		for _, region := range s.cfg.LostRegions() {
-			views = MergeViews(views, s.askRegion(ctx, region, backends, change))
+	for _, region := range regions {
+		if _, asked := byRegion[region]; !asked && change != nil { // it is lost, so the request fails at once
+			views = append(views, s.askRegion(ctx, region, backends, change)...)
 		}
-	}
-	for _, region := range slices.Sorted(maps.Keys(byRegion)) {
 		views = append(views, byRegion[region]...)
 	}
 	return views
+}
+
+// askEachRegion returns the responses of the other regions, and the sorted names of all that should have responded.
+func askEachRegion[R any](ctx context.Context, s *Service, ask func(context.Context, string) (R, error)) (map[string]R, []string) {
+	if s.cfg.Regions == nil {
+		return nil, nil
+	}
+	others := *s.cfg.Fanout
+	others.Members = exchange.None{}
+	// A region needs time for an exchange between its members, and to probe the silent ones.
+	result, _ := fanout.Ask(ctx, &others, fanout.Request[R]{Scope: fanout.Fleet, Timeout: exchangeTimeout + probeTimeout, Region: ask})
+	regions := slices.Collect(maps.Keys(result.Regions))
+	for _, m := range result.Missing {
+		if m.Node == "" {
+			regions = append(regions, cmp.Or(m.Region, "(undiscovered)"))
+		}
+	}
+	slices.Sort(regions)
+	return result.Regions, regions
 }
 
 func (s *Service) askRegion(ctx context.Context, region string, backends []Backend, change *bool) (views []RegionView) {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -63,17 +64,29 @@ func (s *Service) routeTo(host string) Backend {
 	return Backend{Pool: host, Name: wholeRoute, InFlight: inFlight}
 }
 
-// applyRoutes waits until the records of routes are in effect on this node.
+// applyRoutes waits until the records of routes and hosts are in effect on this node.
 func (s *Service) applyRoutes(ctx context.Context) error {
 	for key, r := range s.current() {
-		if _, ok := routeHost(key); ok && !s.isApplied(key, r) {
+		if s.awaitsApply(key, r) {
 			return s.save(ctx, exchangeTimeout)
 		}
 	}
 	return nil
 }
 
-func (s *Service) isApplied(key string, r record) bool {
+// awaitsApply reports whether a record is about a host whose override has not followed it yet.
+func (s *Service) awaitsApply(key string, r record) bool {
+	_, isPause := routeHost(key)
 	applied, _ := s.applied.Load(key)
-	return applied == r
+	return applied != r && (isPause || strings.HasPrefix(key, limitPrefix))
+}
+
+func (s *Service) applyToHost(ctx context.Context, key string, r record, commands limits) error {
+	if host, ok := routeHost(key); ok {
+		return s.cfg.Hosts.Pause(ctx, host, r.Paused)
+	}
+	if l, ok := parseLimit(key, r); ok && l == s.followed(commands, l.host) {
+		return s.cfg.Hosts.Limit(ctx, l.host, l.At(time.Now()))
+	}
+	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -29,6 +30,14 @@ type Config struct {
 	Peers  Peers // nil without a cluster
 	Store  store.Overrides
 	Logger *slog.Logger
+	NodeID string
+
+	// Fanout reaches Peers and Regions. Its census must list every absent node that may send requests, even one without jobs.
+	Fanout *fanout.Peers
+	// Unlisted reports whether nodes run that the member list lacks, as those of a cluster that this node cannot join.
+	Unlisted func() bool
+	// Refuses reports whether a member's port refuses connections, so that it does not run. It is nil without a cluster.
+	Refuses func(ctx context.Context, id string) bool
 
 	// Regions is nil without regions. RouteHosts returns the hosts of the routes that have no pool.
 	Regions    Regions
@@ -37,11 +46,8 @@ type Config struct {
 	// MayTakeOver reports whether another region could get this one's jobs from their copies.
 	MayTakeOver func(region string) bool
 
-	// LostRegions returns the regions that may hold work, although discovery lists none of their nodes. Receivers returns those to
-	// which this region's jobs have recently moved.
-	LostRegions, Receivers func() []string
-	// MaySend returns those of the silent and the former members that may send requests. It is nil without a cluster.
-	MaySend func(silent []string) []string
+	// Receivers returns the regions to which this one's jobs have recently moved.
+	Receivers func() []string
 	// Released is called when Holds may have stopped returning true.
 	Released func()
 }
@@ -57,13 +63,16 @@ type Service struct {
 	applied sync.Map // the record that each host's override has last followed, by key
 
 	// starting is set during join, uninformed until the node has the records of its peers, and held once Holds has returned true.
-	starting, uninformed, held atomic.Bool
+	// awaiting is set while an uninformed node waits for silent members.
+	starting, uninformed, awaiting, held atomic.Bool
+	loadedAt                             time.Time
 
 	mu       sync.Mutex // guards the fields below; lock it before the registry
 	records  records
 	joining  bool               // the node has not asked its peers yet
 	reports  map[string]message // the latest response of each peer
 	missing  []string           // the peers without one
+	absent   []string           // those, the stopped ones, and the former members that may run
 	reported records            // what the peers had when they gave those reports
 	regions  regionReports
 }
@@ -76,7 +85,7 @@ func Load(ctx context.Context, c Config) (*Service, error) {
 	}
 	s := &Service{
 		cfg: c, changed: make(chan struct{}, 1), saving: make(chan struct{}, 1), joined: make(chan struct{}),
-		stored: stored, records: maps.Clone(stored), joining: c.Peers != nil,
+		stored: stored, records: maps.Clone(stored), joining: c.Peers != nil, loadedAt: time.Now(),
 	}
 	for key, r := range stored {
 		s.applied.Store(key, r)
@@ -108,11 +117,12 @@ func (s *Service) merge(others records) {
 	defer s.mu.Unlock()
 	merged := s.records.with(others, s.cfg.Pools.Members())
 	merged.applyFleet(s.cfg.Region)
+	merged.dropReplacedLimits(s.scopeName(fanout.Node))
 	if maps.Equal(merged, s.records) {
 		return
 	}
 	for key, r := range merged {
-		if r != s.records[key] {
+		if r != s.records[key] && !strings.HasPrefix(key, limitPrefix) {
 			s.cfg.Logger.Info("backend override changed", "backend", key, "paused", r.Paused)
 		}
 	}

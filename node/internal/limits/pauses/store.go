@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -49,7 +50,7 @@ func (s *Service) save(ctx context.Context, timeout time.Duration) (err error) {
 	case <-waiting.Done():
 		err = waiting.Err()
 	}
-	var notApplied *fault.Error // from Hosts.Pause
+	var notApplied *fault.Error // from Hosts
 	if err == nil || errors.As(err, &notApplied) {
 		return err
 	}
@@ -60,12 +61,13 @@ func (s *Service) save(ctx context.Context, timeout time.Duration) (err error) {
 // writeChanges makes the store match the records. The caller holds the saving slot.
 func (s *Service) writeChanges(ctx context.Context) error {
 	current := s.current()
+	commands := sync.OnceValue(current.limits)
 	for key, r := range current {
 		if r == s.stored[key] {
 			continue
 		}
-		if host, ok := routeHost(key); ok && !s.isApplied(key, r) {
-			if err := s.cfg.Hosts.Pause(ctx, host, r.Paused); err != nil {
+		if s.awaitsApply(key, r) {
+			if err := s.applyToHost(ctx, key, r, commands()); err != nil {
 				return err
 			}
 			s.applied.Store(key, r)

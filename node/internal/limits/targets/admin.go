@@ -17,7 +17,7 @@ import (
 // Targets lists the targets that have a queue, followed by the hosts that have only an override.
 func (s *Service) Targets() []api.Target {
 	var all []api.Target
-	withoutQueue := s.policy.overriddenHosts()
+	withoutQueue := s.policy.Overrides()
 	for _, v := range s.jobs.Views() {
 		host := job.Lane{Target: v.Target}.Host()
 		all = append(all, s.view(host, v))

@@ -193,15 +193,15 @@ func (p *Policy) override(host string) store.Override {
 	return p.overrides[host].At(time.Now())
 }
 
-// overriddenHosts returns the hosts that have an override in effect.
-func (p *Policy) overriddenHosts() map[string]bool {
+// Overrides returns the overrides in effect, by host.
+func (p *Policy) Overrides() map[string]store.Override {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	hosts := map[string]bool{}
+	all := make(map[string]store.Override)
 	for host, o := range p.overrides {
-		if !o.At(time.Now()).Empty() {
-			hosts[host] = true
+		if o = o.At(time.Now()); !o.Empty() {
+			all[host] = o
 		}
 	}
-	return hosts
+	return all
 }

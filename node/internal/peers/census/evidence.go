@@ -68,6 +68,19 @@ func (t *Table) Probe(ctx context.Context, id, address string) (responds, refuse
 	return json.Unmarshal(body, &l) == nil && l.Node == id, false
 }
 
+// Refuses reports whether a member's port refuses connections. That does not count for one that may still finish work during its stop.
+func (t *Table) Refuses(ctx context.Context, id string) bool {
+	e := t.member(id)
+	if e.Leaving && !e.Stopped && e.Fresh(time.Now()) {
+		return false
+	}
+	if t.among(t.Members.PeerIDs(), e) {
+		e.Address = "" // the member list has the current one
+	}
+	_, refused := t.Probe(ctx, id, e.Address)
+	return refused
+}
+
 // gatherEvidence finds the members whose takeover has finished, and those whose port refuses connections after their jobs have moved.
 func (t *Table) gatherEvidence(ctx context.Context) {
 	var probing sync.WaitGroup

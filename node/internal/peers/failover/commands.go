@@ -133,7 +133,7 @@ func (s *Service) TakeOverNode(ctx context.Context, node string, all bool) (clie
 		case got.Error != "":
 			return client.RegionMove{}, fault.New(got.Kind, "%s", got.Error)
 		}
-		return client.RegionMove{Region: region, To: region, Jobs: got.Jobs, Done: true}, nil
+		return client.RegionMove{Region: region, To: region, Jobs: got.Jobs, Done: true, Uncopied: s.uncopied(region, node)}, nil
 	}
 	return client.RegionMove{}, fault.New(fault.NotFound, "valkey has no copies of node %q", node)
 }
@@ -172,7 +172,7 @@ func (s *Service) takeOverNow(ctx context.Context, region, id string, all bool) 
 		return client.RegionMove{}, err
 	}
 	if r := s.Records.of(region); len(nodes) == 0 && r.vacated() {
-		return client.RegionMove{Region: region, To: r.To, Done: true}, nil
+		return client.RegionMove{Region: region, To: r.To, Done: true, Uncopied: s.uncopied(region, id)}, nil
 	} else if len(nodes) == 0 {
 		return client.RegionMove{}, cmp.Or[error](s.checkListed(region), fault.New(fault.NotFound, "valkey has no copies of region %q", region))
 	}
@@ -183,8 +183,18 @@ func (s *Service) takeOverNow(ctx context.Context, region, id string, all bool) 
 	left := t.waiting.total()
 	return client.RegionMove{
 		Region: region, To: s.Region, Jobs: t.moved, Left: left, Done: left == 0, Blocked: left > 0,
-		Obstacles: t.waiting.sentences(takeoverCommand + region),
+		Obstacles: t.waiting.sentences(takeoverCommand + region), Uncopied: s.uncopied(region, id),
 	}, err
+}
+
+// uncopied counts the jobs without a copy that a region's node has last reported, or all its nodes if id is empty.
+func (s *Service) uncopied(region, id string) (n int) {
+	for _, e := range s.Census.Entries() {
+		if e.Region == region && (id == "" || e.ID == id) {
+			n += e.Uncopied
+		}
+	}
+	return n
 }
 
 // deadHolders is holders for a region that is gone. It waits for a few renewals to see that.

@@ -16,9 +16,10 @@ func (c *Cluster) Away(ctx context.Context, present []string, results bool) []st
 	return c.cfg.Census.Away(census.Work, present)
 }
 
-// MaySend returns the silent and the former members that may run, or may return with work.
-func (c *Cluster) MaySend(silent []string) []string {
-	return append(slices.DeleteFunc(slices.Concat(silent, c.Vanished()), c.cfg.Census.Dead), c.cfg.Census.Away(census.Work, c.PeerIDs())...)
+// MaySend returns the former members that may run, or may return with work.
+func (c *Cluster) MaySend() []string {
+	ids := append(c.Vanished(), c.cfg.Census.Away(census.Work, c.PeerIDs())...)
+	return slices.Compact(slices.Sorted(slices.Values(ids)))
 }
 
 // Cleared is census.Table.Cleared.

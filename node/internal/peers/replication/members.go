@@ -100,6 +100,21 @@ func (r *Replicator) ask(ctx context.Context, node string, body []byte) (*runnin
 	return resp, nil
 }
 
+// Strangers returns the sorted nodes that renew a lease in this group, but are not in this node's member list.
+func (r *Replicator) Strangers() (nodes []string) {
+	v, members := r.lease.view.Load(), []string{r.cfg.NodeID}
+	if p := r.node.Peers; p != nil {
+		members = append(members, p.PeerIDs()...)
+	}
+	for node := range v.renewedAt {
+		if r.live(v, node) && !slices.Contains(members, node) {
+			nodes = append(nodes, node)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
+}
+
 // warnOfStrangers warns of the nodes in first that still run and are not members of this node's cluster. first is the view of the
 // node's first renewal: a node that starts later is not a member until it has joined, and makes this check itself. warnOfStrangers
 // returns false if it is too early to tell.
@@ -108,21 +123,11 @@ func (r *Replicator) warnOfStrangers(first *leaseView) bool {
 	if v.now-first.now < r.staleAfter() {
 		return false
 	}
-	members := []string{r.cfg.NodeID}
-	if p := r.node.Peers; p != nil {
-		if p.Ready() != nil {
-			return false
-		}
-		members = append(members, p.PeerIDs()...)
+	if p := r.node.Peers; p != nil && p.Ready() != nil {
+		return false
 	}
-	var strangers []string
-	for node := range first.renewedAt {
-		if r.live(v, node) && !slices.Contains(members, node) {
-			strangers = append(strangers, node)
-		}
-	}
+	strangers := slices.DeleteFunc(r.Strangers(), func(node string) bool { _, ok := first.renewedAt[node]; return !ok })
 	if len(strangers) > 0 {
-		slices.Sort(strangers)
 		r.cfg.Logger.Warn("nodes outside this cluster use the same Valkey and AQUIFER_REPLICATION_GROUP: a job whose idempotency key they have "+
 			"does not run here, and they can take over this node's jobs; give each cluster or separate node a group of its own",
 			"group", r.cfg.Group, "nodes", strangers)

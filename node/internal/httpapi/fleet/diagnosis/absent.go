@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
@@ -28,13 +29,14 @@ func (a Absent) holdsJobs() bool {
 // checkAbsent reports a node that is missing from a region in which others respond.
 func (d *diagnosis) checkAbsent(a Absent) {
 	jobs := describeJobs([]Absent{a}, a.ID)
-	var forget string
+	var forget, unlist string
 	if a.MayHold(census.Work) && a.Copies == 0 && (!a.TakenOver || a.Uncopied > 0) {
 		forget = " Filters and drains fail without it. If its disk is gone, run `aquifer cluster forget " + a.ID + "`."
 	}
-	if jobs += forget; a.Listed {
-		jobs += " If it is gone for good, remove it from any AQUIFER_CLUSTER_MEMBERS that lists it."
+	if a.Listed {
+		unlist = " If it is gone for good, remove it from any AQUIFER_CLUSTER_MEMBERS that lists it."
 	}
+	jobs += forget + unlist
 	switch {
 	case a.Rejection != "":
 		d.Faultf("Node %s rejects its peers (%s). %s", a.ID, a.Rejection, signatureAdvice)
@@ -47,11 +49,20 @@ func (d *diagnosis) checkAbsent(a Absent) {
 	case a.Leaving && forget != "":
 		d.Noticef("Node %s has not reported the end of its stop.%s", a.ID, forget)
 	case a.Leaving:
+	case (a.TakenOver || a.Has(census.TakenOver)) && !a.holdsJobs() && d.hasReplacement(a):
+		d.Noticef("Node %s was replaced, and no job waits for it.%s", a.ID, unlist)
 	case a.Listed || a.holdsJobs() || a.Age(d.Now) < recentCrash:
 		d.Faultf("Node %s is down: it does not respond%s. %s", a.ID, d.lastSeen(a), jobs)
 	default:
 		d.Noticef("Node %s has dropped out of its cluster%s. No job is known to wait for it.%s", a.ID, d.lastSeen(a), forget)
 	}
+}
+
+// hasReplacement reports whether a node of the same region has started since an absent one has last reported.
+func (d *diagnosis) hasReplacement(a Absent) bool {
+	return slices.ContainsFunc(d.nodesOf(a.Region), func(n Node) bool {
+		return slices.ContainsFunc(n.Census, func(e census.Entry) bool { return e.ID == n.ID && e.StartedAt > a.At })
+	})
 }
 
 func (d *diagnosis) lastSeen(a Absent) string {

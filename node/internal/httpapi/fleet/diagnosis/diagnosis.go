@@ -54,6 +54,7 @@ func Diagnose(s Survey) fleetwire.Health {
 	d.checkNodes()
 	d.checkVersions()
 	d.compareRegions()
+	d.checkConditions()
 	return fleetwire.Health{SeenFrom: s.Self.ID, Findings: d.Findings, Regions: regions}
 }
 

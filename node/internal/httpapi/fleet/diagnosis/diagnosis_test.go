@@ -141,3 +141,33 @@ func TestOneCauseGivesOneFinding(t *testing.T) {
 	newWorld().edit("", func(n *Node) { n.Faultf("100%% wait.") }).want(t, "100% wait.")
 	newWorld().edit("ams-2", func(n *Node) { n.Checks = Checks{Region: "ams"} }).want(t, ".*versions: v0.8.0 or earlier on ams-2; v1 on .*")
 }
+
+func TestReplacedNodeIsNoFaultOnceItsJobsAreTakenOver(t *testing.T) {
+	replaced := func(a Absent) *world {
+		w := newWorld().lose("ams-2", time.Minute, a)
+		return w.edit("ams-1", func(n *Node) { n.Census = []census.Entry{{ID: n.ID, StartedAt: w.Now.UnixMilli()}} })
+	}
+	replaced(Absent{Entry: copied, TakenOver: true}).want(t, "notice: Node ams-2 was replaced.*")
+	replaced(Absent{Entry: copied, Copies: 7}).want(t, "Node ams-2 is down.*")
+	replaced(Absent{Entry: uncopied, TakenOver: true}).want(t, "Node ams-2 is down.*")
+}
+
+func TestFullStoreIsAFault(t *testing.T) {
+	newWorld().edit("ams", func(n *Node) { n.StoreFull = true }).want(t, "The store of ams-1 and ams-2 is full.*")
+}
+
+func TestNoticeHasACommandThatReachesItsNodes(t *testing.T) {
+	for _, c := range []struct {
+		nodes     string
+		condition Condition
+		want      string
+	}{
+		{"ord", Condition{Kind: "paused", Name: "[::2]:8"}, "resume '.::2.:8'`."},
+		{"ord-1", Condition{Kind: "limited", Name: "a"}, "limit --clear a --region`."},
+		{"ams-1", Condition{Kind: "failed", Name: "a"}, "--webhook failed --receiver a --fleet`."},
+		{"ams", Condition{Kind: "paused", Name: "gpu", Reach: "region"}, "resume gpu` with the --server of one .*"},
+		{"ord-1", Condition{Kind: "paused", Name: "localhost", Reach: "node"}, "resume localhost` with the --server of each .*"},
+	} {
+		newWorld().edit(c.nodes, func(n *Node) { n.Conditions = []Condition{c.condition} }).want(t, "notice: .*"+c.want)
+	}
+}

@@ -59,6 +59,10 @@ func (d *diagnosis) checkNodes() {
 	for reason, nodes := range groups(notReady, func(n Node) string { return n.NotReady }) {
 		d.Faultf("%s cannot take work: %s. If that lasts beyond a start, see the log there.", ids(nodes), reason)
 	}
+	if nodes := filter(d.Nodes, func(n Node) bool { return n.StoreFull && n.NotReady == "" }); len(nodes) > 0 {
+		d.Faultf("The store of %s is full, so new jobs get 429 there. Enlarge the volume, raise AQUIFER_DB_MAX_BYTES, or lower the retention.",
+			ids(nodes))
+	}
 	for addresses, nodes := range groups(d.Nodes, func(n Node) string { return list(n.CutOff) }) {
 		d.Faultf("%s cannot connect to %s, although other nodes can. Check the firewall, routes and DNS of %[1]s.",
 			ids(nodes), addresses)

@@ -28,6 +28,9 @@ type Checks struct {
 	Jobs     int    `json:"jobs"`
 	Drained  bool   `json:"drained"` // its region is
 	NotReady string `json:"not_ready"`
+	// StoreFull means that its store has reached its size limit.
+	StoreFull  bool        `json:"store_full,omitzero"`
+	Conditions []Condition `json:"conditions,omitempty"`
 	// Valkey maps the address of each Valkey that the node uses to its error, or to "".
 	Valkey map[string]string `json:"valkey"`
 	// CutOff lists the addresses to which only its peers can connect.

@@ -205,6 +205,7 @@ components:
         to: {type: string, description: The region that takes the jobs.}
         jobs: {type: integer, description: The unfinished jobs and pending webhooks that a takeover has moved.}
         left: {type: integer, description: The unfinished jobs and pending webhooks that remain.}
+        uncopied: {type: integer, description: "The jobs that a takeover cannot move, because they had no copy at the last report."}
         done: {type: boolean, description: Nothing is left.}
         blocked: {type: boolean, description: The rest cannot move.}
         obstacles: {type: array, items: {type: string}, description: Why jobs cannot move and what to do.}

@@ -64,7 +64,9 @@ paths:
       operationId: setTargetLimits
       tags: [targets]
       summary: Override a target's limits
-      description: The request replaces any earlier limits. An empty object restores the configured limits.
+      description: >-
+        The request replaces any earlier limits. An empty object restores the configured limits. The scopes `region` and `fleet` include
+        nodes that start later, and a node follows the latest request that covers it.
       security: *admin
       parameters:
         - {$ref: "#/components/parameters/Host"}
@@ -84,13 +86,13 @@ components:
       in: query
       description: >-
         The nodes that the change covers. The default is `node`, and `region` for the pause of a route or a backend. For those, `fleet`
-        includes the other regions' backends at the same servers. The pause of a loopback host covers one node.
-      schema: {type: string, enum: [node, region, fleet]}
+        includes the other regions' backends at the same servers. The pause of a loopback host covers one node. `cluster` means `region`.
+      schema: {type: string, enum: [node, region, fleet, cluster]}
     Host:
       name: host
       in: path
       required: true
-      description: "`host` or `host:port` as in a job's URL, or `pool@` and a pool's ID."
+      description: "`host` or `host:port` as in a job's URL, a percent-encoded URL, or `pool@` and a pool's ID."
       schema: {type: string}
       example: api.example.com
   responses:
@@ -118,6 +120,7 @@ components:
         other_regions: {type: array, items: {$ref: "#/components/schemas/RegionBackend"}}
         pending_webhooks: {type: integer, description: The number of webhooks that the node had for a host when it was resumed.}
         only_this_node: {type: boolean, description: "There are other nodes, which the change does not cover."}
+        left_out: {type: array, description: "The nodes and regions that the change of a host does not cover, as in `region ams`.", items: {type: string}}
         scope: {type: string, enum: [node, region, fleet], description: Confirms the parameter `scope`. An earlier release ignores that parameter.}
     RegionBackend:
       type: object

@@ -3,7 +3,6 @@ package regions_test
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -41,7 +40,7 @@ func TestPauseCoversARegionAndAMemberThatHasMissedIt(t *testing.T) {
 		ids := w.submitSome(w.ams[0], delayed)
 		time.Sleep(time.Second)
 		w.ams[1].Kill(nodetest.ProcessDeath)
-		w.setPaused(w.ams[0], client.ScopeRegion, true, "ams-2")
+		w.setPaused(w.ams[0], client.ScopeRegion, true) // its port refuses connections
 		time.Sleep(time.Minute)
 		w.separate(w.ams[:1], w.ams[1:], 50*time.Millisecond)
 		w.ams[1].Start()
@@ -129,19 +128,49 @@ func TestPauseOfALoopbackHostStaysOnItsNode(t *testing.T) {
 	})
 }
 
-func TestLimitCoversTheFleetOnlyOnRequest(t *testing.T) {
+func TestNodeThatRestartsBehindAPartitionWaitsForThePause(t *testing.T) {
+	run(t, 2, func(_ *testing.T, w *world) {
+		ids := w.submitSome(w.ams[0], delayed)
+		time.Sleep(time.Second)
+		w.ams[1].Kill(nodetest.ProcessDeath)
+		w.setPaused(w.ams[0], client.ScopeRegion, true)
+		time.Sleep(time.Minute)
+		for _, n := range slices.Concat(w.ams[:1], w.iad, w.ord) {
+			w.Net.Cut(n.Machine, w.ams[1].Machine)
+		}
+		w.ams[1].Start()
+		time.Sleep(15 * time.Second)
+		w.setPaused(w.ams[0], client.ScopeRegion, true, "ams-2")
+		for _, n := range slices.Concat(w.ams[:1], w.iad, w.ord) {
+			w.Net.Heal(n.Machine, w.ams[1].Machine)
+		}
+		time.Sleep(time.Minute)
+		w.wantRuns(0)
+		w.setPaused(w.ams[0], client.ScopeRegion, false)
+		w.finish(ids...)
+	})
+}
+
+func TestNodeThatRestartsWithoutItsPeerRunsItsJobsInTheEnd(t *testing.T) {
+	run(t, 2, func(_ *testing.T, w *world) {
+		w.submitSome(w.ams[0], delayed)
+		w.ams[1].Kill(nodetest.ProcessDeath)
+		w.ams[0].Kill(nodetest.ProcessDeath)
+		w.Net.Cut(w.ams[0].Machine, w.ams[1].Machine)
+		time.Sleep(time.Minute)
+		w.ams[1].Start()
+		w.Until(40*time.Second, "a job has run", func() bool { return len(w.ran()) > 0 })
+	})
+}
+
+func TestPauseNamesWhatItLeavesOut(t *testing.T) {
 	run(t, 2, func(t *testing.T, w *world) {
-		w.ord[0].Stop()
-		for _, c := range [][2]string{{"", "true [] ams-1"}, {client.ScopeFleet, "false [region ord] ams-1 ams-2 iad-1 iad-2"}} {
-			list, err := w.ams[0].Client().LimitTargetIn(t.Context(), c[0], "api.test", client.TargetLimits{RPS: new(3.0)})
-			got := []string{fmt.Sprint(list.OnlyThisNode, list.MissingNodes)}
-			for _, n := range slices.Concat(w.ams, w.iad) {
-				if targets, _ := n.Client().Targets(t.Context()); len(targets) == 1 && targets[0].RPS.Configured == 3 {
-					got = append(got, n.Name)
-				}
-			}
-			if err != nil || strings.Join(got, " ") != c[1] {
-				t.Errorf("got %v, %v; want %s", got, err, c[1])
+		for _, c := range [][2]string{
+			{client.ScopeNode, "[ams-2 region iad region ord]"}, {client.ScopeCluster, "[region iad region ord]"}, {client.ScopeFleet, "[]"},
+		} {
+			list, err := w.ams[0].Client().SetPausedIn(t.Context(), c[0], "https://API.test:443/v1", "", true)
+			if err != nil || fmt.Sprint(list.LeftOut) != c[1] || list.Targets[0].Host != "api.test" {
+				t.Errorf("%s: got %+v, %v; want %s", c[0], list, err, c[1])
 			}
 		}
 	})

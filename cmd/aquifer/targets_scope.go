@@ -1,0 +1,80 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/didyoumean"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// scopeFlags say how far a command that changes a target reaches.
+type scopeFlags struct {
+	Node   bool `xor:"scope" help:"Change a host only on the node at --server. This is the default of limit."`
+	Region bool `xor:"scope" help:"Cover all nodes of that node's region. This is the default of pause and resume."`
+	Fleet  bool `xor:"scope" help:"Cover all regions: the host, or their backends at the same address."`
+}
+
+func (f scopeFlags) scope(fallback string) string {
+	switch {
+	case f.Node:
+		return client.ScopeNode
+	case f.Region:
+		return client.ScopeRegion
+	case f.Fleet:
+		return client.ScopeFleet
+	}
+	return fallback
+}
+
+// reportLeftOut names the nodes and regions that a change does not cover, and the flags that include them.
+func reportLeftOut(p *process, list client.TargetList) {
+	var nodes, regions []string
+	for _, name := range list.LeftOut {
+		if strings.HasPrefix(name, "region ") {
+			regions = append(regions, name)
+		} else {
+			nodes = append(nodes, name)
+		}
+	}
+	if nodes != nil {
+		fmt.Fprintf(p.stderr, "aquifer: left out %s; --region includes all nodes of this region\n", printable(strings.Join(nodes, ", ")))
+	}
+	if regions != nil {
+		fmt.Fprintf(p.stderr, "aquifer: left out %s; --fleet includes all regions\n", printable(strings.Join(regions, ", ")))
+	}
+	if list.OnlyThisNode && list.LeftOut == nil { // v0.10.0 does not name them
+		fmt.Fprintln(p.stderr, "aquifer: left out the other nodes; --fleet includes them")
+	}
+}
+
+// warnIfUnused warns if no node of a scope has had work for a host. A node accepts any host, so a misspelling would go unnoticed.
+func warnIfUnused(p *process, remote *client.Client, scope, name, advice string) {
+	host := job.HostOf(name)
+	if target := job.TargetOf(name); target != "" {
+		host = job.Lane{Target: target}.Host()
+	}
+	list, _ := remote.ListTargets(context.Background()) // without a list, the warning only lacks its hint
+	var used, otherPorts []string
+	for _, t := range list.Targets {
+		if t.Target == "" {
+			continue
+		}
+		if t.Host == host || t.Host == name || t.Target == name {
+			return
+		}
+		if used = append(used, t.Host); (&url.URL{Host: t.Host}).Hostname() == (&url.URL{Host: host}).Hostname() {
+			otherPorts = append(otherPorts, t.Host)
+		}
+	}
+	slices.Sort(otherPorts)
+	if similar := cmp.Or(strings.Join(slices.Compact(otherPorts), " or "), didyoumean.Nearest(host, used)); similar != "" {
+		advice = "; did you mean " + printable(similar) + "?"
+	}
+	fmt.Fprintf(p.stderr, "aquifer: warning: found no recent job for %s%s\n", printable(name), advice)
+}

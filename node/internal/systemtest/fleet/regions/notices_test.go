@@ -1,0 +1,59 @@
+package regions_test
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+// wantNotices checks the fleet's report at ord, which must have no fault.
+func (w *world) wantNotices(patterns ...string) {
+	w.t.Helper()
+	health, err := w.ord[0].Client().FleetHealth(w.t.Context())
+	got, want := strings.Join(health.Notices, "\n"), strings.Join(patterns, "\n")
+	if err != nil || len(health.Faults) > 0 || !regexp.MustCompile("^"+want+"$").MatchString(got) {
+		w.t.Errorf("got %q, %v and\n%s\nwant\n%s", health.Faults, err, got, want)
+	}
+}
+
+func TestFleetReportsThePausesAndLimitsOfAnotherRegion(t *testing.T) {
+	run(t, 2, func(_ *testing.T, w *world) {
+		w.setPaused(w.ams[0], client.ScopeRegion, true)
+		time.Sleep(time.Minute)
+		w.limit(w.ams[1], client.ScopeRegion, 5)
+		w.wantNotices(
+			"api.test was limited 0s ago at ams-1 and ams-2, to rps 5. .*`aquifer targets limit --clear api.test --fleet`.",
+			"api.test was paused 1m\\ds ago at ams-1 and ams-2. .*`aquifer targets resume api.test --fleet`.")
+		w.setPaused(w.ord[0], client.ScopeFleet, false)
+		w.limit(w.ord[0], client.ScopeFleet, 0)
+		w.wantNotices()
+	})
+}
+
+func TestFleetReportsRejectedWebhooksUntilAllAreRedelivered(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		w.hooks.Reply(nodetest.Status(401))
+		ids := w.submitSome(w.ams[0])
+		time.Sleep(time.Minute)
+		w.ams[0].Kill(nodetest.ProcessDeath)
+		w.ams[0].Start()
+		w.hooks.Reply(nodetest.Status(200))
+		time.Sleep(time.Minute)
+		for range ids {
+			w.wantNotices("Webhooks to hooks.test were rejected at ams-1, the latest [12]m.* ago. " +
+				".*`aquifer job redrive --webhook-only --webhook rejected --receiver hooks.test --fleet`.")
+			for newest, err := range w.ams[0].Client().List(t.Context(), client.Query{Webhook: job.WebhookRejected, Receiver: "http://hooks.test/"}) {
+				if err != nil || w.ams[0].Client().RedriveWebhook(t.Context(), newest.JobID) != nil {
+					t.Fatalf("cannot redeliver %+v: %v", newest, err)
+				}
+				break
+			}
+		}
+		w.wantNotices()
+	})
+}
