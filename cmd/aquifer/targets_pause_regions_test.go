@@ -95,3 +95,30 @@ func TestOverrideFailsUnlessAllHaveConfirmedIt(t *testing.T) {
 		}
 	}
 }
+
+func TestTargetCommandsNameWhatTheyLeaveOut(t *testing.T) {
+	h := answer(200, `{"targets": [], "scope": "region", "left_out": ["region ams"]}`)
+	for _, command := range []string{"pause", "resume --region", "limit --clear --region"} {
+		got := against(t, h, "", strings.Fields("targets "+command+" api.test")...)
+		if got.code != exitDone || !strings.Contains(got.stderr, "left out region ams; --fleet") {
+			t.Errorf("%s: got %+v", command, got)
+		}
+	}
+}
+
+func TestPauseWithoutLocalWorkLooksAtThePeers(t *testing.T) {
+	h := func(w http.ResponseWriter, r *http.Request) {
+		list := client.TargetList{Targets: []client.Target{}, Scope: client.ScopeRegion}
+		if r.Method == http.MethodGet && r.FormValue("scope") == client.ScopeRegion {
+			list.Targets = []client.Target{{Target: "https://api.test:8443", Host: "api.test:8443"}}
+		}
+		httpjson.Write(w, http.StatusOK, list)
+	}
+	for name, want := range map[string]string{
+		"API.test:8443": "", "https://api.test:8443/v1": "", "api.test": "did you mean api.test:8443?", "other.example": "no recent job",
+	} {
+		if got := against(t, h, "", "targets", "pause", name); !strings.Contains(got.stderr, want) || want == "" && got.stderr != "" {
+			t.Errorf("%s: got %+v, want %q", name, got, want)
+		}
+	}
+}

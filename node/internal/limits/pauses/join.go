@@ -40,7 +40,9 @@ func (s *Service) join(ctx context.Context) {
 	_ = s.applyRoutes(ctx)               // likewise
 	s.awaiting.Store(s.cfg.Peers != nil) // release decides
 	s.starting.Store(false)
-	s.release(ctx, asked)
+	if s.release(ctx, asked); s.held.Load() { // the routes do not wait any longer
+		s.cfg.Released()
+	}
 }
 
 // heardFromInformed reports whether a peer that had the cluster's records has responded to the latest exchange.
@@ -70,8 +72,9 @@ func (s *Service) Holds(host string) bool {
 	if s == nil || !s.starting.Load() && !s.awaitsPeers(host) {
 		return false
 	}
-	s.held.Store(true)
-	chans.Notify(s.changed)
+	if !s.held.Swap(true) {
+		chans.Notify(s.changed)
+	}
 	return true
 }
 
@@ -96,7 +99,7 @@ func (s *Service) release(ctx context.Context, asked bool) {
 		_ = s.applyRoutes(ctx) // Run tries again
 		s.uninformed.Store(false)
 	}
-	if s.awaiting.Store(awaits); s.held.Swap(false) {
+	if s.awaiting.Store(awaits); !awaits && s.held.Swap(false) {
 		s.cfg.Released()
 	}
 }

@@ -127,7 +127,7 @@ func (s *Service) withoutStopped(ctx context.Context, names []string) (left []st
 // ServeHTTP responds to a peer's exchange.
 func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	exchange.Serve(w, r, func(request message) (message, error) {
-		if s.merge(request.Records); s.uninformed.Load() {
+		if s.merge(request.Records); s.uninformed.Load() && !s.awaiting.Load() { // two waiting nodes would wake each other
 			chans.Notify(s.changed)
 		}
 		if err := s.applyRoutes(r.Context()); err != nil {

@@ -163,6 +163,26 @@ func TestNodeThatRestartsWithoutItsPeerRunsItsJobsInTheEnd(t *testing.T) {
 	})
 }
 
+func TestNodesThatStartTogetherWaitForAMemberWithThePause(t *testing.T) {
+	run(t, 3, func(_ *testing.T, w *world) {
+		w.submitSome(w.ams[0], delayed)
+		time.Sleep(time.Second)
+		for _, n := range w.ams[1:] {
+			n.Kill(nodetest.ProcessDeath)
+		}
+		w.setPaused(w.ams[0], client.ScopeRegion, true)
+		time.Sleep(time.Minute)
+		for _, n := range w.ams[1:] {
+			for _, other := range slices.Concat(w.ams[:1], w.iad, w.ord) {
+				w.Net.Cut(n.Machine, other.Machine)
+			}
+			n.Start()
+		}
+		time.Sleep(20 * time.Second)
+		w.wantRuns(0)
+	})
+}
+
 func TestPauseNamesWhatItLeavesOut(t *testing.T) {
 	run(t, 2, func(t *testing.T, w *world) {
 		for _, c := range [][2]string{
