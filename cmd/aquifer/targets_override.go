@@ -57,7 +57,7 @@ func (c *limitCommand) Run(p *process, remote *client.Client) error {
 		return c.explain(err)
 	}
 	if len(list.Targets) == 0 || list.Targets[0].Target == "" {
-		warnIfUnused(p, remote, scope, host, "; aquifer targets lists the hosts")
+		warnIfUnused(p, remote, c.scope(client.ScopeRegion), host, "; aquifer targets lists the hosts")
 	}
 	reportLeftOut(p, list)
 	if err := c.print(p.stdout, list.Targets); err != nil {

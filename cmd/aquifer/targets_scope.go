@@ -59,7 +59,7 @@ func warnIfUnused(p *process, remote *client.Client, scope, name, advice string)
 	if target := job.TargetOf(name); target != "" {
 		host = job.Lane{Target: target}.Host()
 	}
-	list, _ := remote.ListTargets(context.Background()) // without a list, the warning only lacks its hint
+	list, _ := remote.TargetsIn(context.Background(), scope) // without a list, the warning only lacks its hint
 	var used, otherPorts []string
 	for _, t := range list.Targets {
 		if t.Target == "" {

@@ -22,20 +22,6 @@ func overrideScope(r *http.Request) (fanout.Scope, error) {
 	return fanout.ParseScope(r.URL.Query().Get("scope"), "")
 }
 
-// leftOut returns the other nodes and regions that a scope does not cover.
-func (h *handler) leftOut(scope fanout.Scope) (names []string) {
-	if h.Peers == nil || scope == fanout.Fleet {
-		return nil
-	}
-	if scope != fanout.Region {
-		names = slices.Sorted(slices.Values(h.Peers.Members.PeerIDs()))
-	}
-	for _, region := range h.Peers.OtherRegions() {
-		names = append(names, fanout.Missing{Region: region}.String())
-	}
-	return names
-}
-
 // pauseRequest is a pause or a resume of a host, of backends, or of both.
 type pauseRequest struct {
 	host     string
@@ -60,10 +46,10 @@ func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool)
 	if q.host != "" {
 		list.Targets = append(list.Targets, h.Targets.Target(q.host)...)
 		if list.Backends == nil {
-			list.LeftOut = h.leftOut(fanout.Node)
+			list.LeftOut = h.Peers.LeftOut(fanout.Node)
 			list.OnlyThisNode = len(list.LeftOut) > 0
 		} else if !q.isRoute && q.scope != fanout.Fleet {
-			list.LeftOut = h.leftOut(fanout.Region)
+			list.LeftOut = h.Peers.LeftOut(fanout.Region)
 		}
 	}
 	return writeJSON(w, http.StatusOK, list)

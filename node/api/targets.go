@@ -175,7 +175,7 @@ func (h *handler) applyLimits(w http.ResponseWriter, r *http.Request, o store.Ov
 		err = h.Targets.Limit(r.Context(), host, o)
 	}
 	reach := cmp.Or(scope, fanout.Node)
-	list := targetList{Scope: string(scope), LeftOut: h.leftOut(reach)}
+	list := targetList{Scope: string(scope), LeftOut: h.Peers.LeftOut(reach)}
 	if err == nil && !h.Pauses.Alone() { // only now, so that a host beyond the limit on overrides gets no record
 		list.MissingNodes, err = h.Pauses.Limit(r.Context(), reach, host, o)
 	}

@@ -92,15 +92,11 @@ func askEachRegion[R any](ctx context.Context, s *Service, ask func(context.Cont
 	if s.cfg.Regions == nil {
 		return nil, nil
 	}
-	others := *s.cfg.Fanout
-	others.Members = exchange.None{}
 	// A region needs time for an exchange between its members, and to probe the silent ones.
-	result, _ := fanout.Ask(ctx, &others, fanout.Request[R]{Scope: fanout.Fleet, Timeout: exchangeTimeout + probeTimeout, Region: ask})
+	result, _ := fanout.Ask(ctx, s.cfg.Fanout, fanout.Request[R]{Scope: fanout.Fleet, Timeout: exchangeTimeout + probeTimeout, Region: ask})
 	regions := slices.Collect(maps.Keys(result.Regions))
 	for _, m := range result.Missing {
-		if m.Node == "" {
-			regions = append(regions, cmp.Or(m.Region, "(undiscovered)"))
-		}
+		regions = append(regions, cmp.Or(m.Region, "(undiscovered)"))
 	}
 	slices.Sort(regions)
 	return result.Regions, regions
