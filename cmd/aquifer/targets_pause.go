@@ -259,7 +259,7 @@ func (*pauseCommand) examples() string {
 Requests in flight finish. New work goes to other backends or waits, and its deadlines still apply.
 A route's name wins over a backend's. A pause covers the region's cluster, and that of a loopback host
 only the node at --server. It survives restarts. With tokens, it needs an admin token.
-The exit code is 1 if a node has not confirmed the pause of a host.
+The exit code is 1 if a node that may be running has not confirmed the pause of a host.
 A backend's HOST[:PORT] also pauses that host for jobs, so resume it by the same address.
 If another region sends to the same address, --wait fails without --fleet or --local.
 `
