@@ -127,7 +127,6 @@ components:
         other_regions: {type: array, items: {$ref: "#/components/schemas/RegionBackend"}}
         pending_webhooks: {type: integer, description: The number of webhooks that the node had for a host when it was resumed.}
         only_this_node: {type: boolean, description: "There are other nodes, which the change does not cover."}
-        left_out: {type: array, description: "The nodes and regions that the change of a host does not cover, as in `region ams`.", items: {type: string}}
         scope: {type: string, enum: [node, region, fleet], description: Confirms the parameter `scope`. An earlier release ignores that parameter.}
     RegionBackend:
       type: object
