@@ -180,6 +180,13 @@ func TestNodesThatStartTogetherWaitForAMemberWithThePause(t *testing.T) {
 		}
 		time.Sleep(20 * time.Second)
 		w.wantRuns(0)
+		for _, n := range w.ams[1:] {
+			for _, other := range slices.Concat(w.ams[:1], w.iad, w.ord) {
+				w.Net.Heal(n.Machine, other.Machine)
+			}
+		}
+		time.Sleep(time.Minute)
+		w.setPaused(w.ams[0], client.ScopeRegion, false)
 	})
 }
 
