@@ -38,9 +38,12 @@ func (s *Service) join(ctx context.Context) {
 		}
 	}
 	_ = s.applyRoutes(ctx)               // likewise
-	s.awaiting.Store(s.cfg.Peers != nil) // release decides
+	s.awaiting.Store(s.cfg.Peers != nil) // until release has the result of an exchange
 	s.starting.Store(false)
-	if s.release(ctx, asked); s.held.Load() { // the routes do not wait any longer
+	if asked {
+		s.release(ctx, asked)
+	}
+	if s.held.Load() { // the routes do not wait any longer
 		s.cfg.Released()
 	}
 }
@@ -99,7 +102,7 @@ func (s *Service) release(ctx context.Context, asked bool) {
 		_ = s.applyRoutes(ctx) // Run tries again
 		s.uninformed.Store(false)
 	}
-	if s.awaiting.Store(awaits); !awaits && s.held.Swap(false) {
+	if changed := s.awaiting.Swap(awaits) != awaits; (changed || !awaits) && s.held.Swap(false) {
 		s.cfg.Released()
 	}
 }
