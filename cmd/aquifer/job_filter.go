@@ -20,7 +20,7 @@ import (
 type filterFlags struct {
 	User           nonEmpty       `help:"Only jobs of this tenant." placeholder:"NAME"`
 	Status         nonEmpty       `help:"Only jobs in this status: queued, completed or failed." placeholder:"STATUS"`
-	To             nonEmpty       `name:"target" help:"Only jobs for this target, as in their URL." placeholder:"HOST[:PORT]"`
+	To             nonEmpty       `name:"target" help:"Only jobs for this target: its host, or its URL without a path." placeholder:"HOST[:PORT]"`
 	ResponseStatus nonEmpty       `help:"Only jobs whose latest response had this status, such as 401 or 4xx." placeholder:"CODE"`
 	Reason         nonEmpty       `help:"Only jobs whose failure reason starts with this text." placeholder:"TEXT"`
 	KeyPrefix      nonEmpty       `help:"Only jobs whose idempotency key starts with this text." placeholder:"TEXT"`

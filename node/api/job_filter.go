@@ -104,6 +104,11 @@ func (h *handler) filterOf(params url.Values, limit int, scope fanout.Scope) (f 
 	}
 	f.params = maps.Clone(params)
 	f.params.Del("scope")
+	for name, host := range map[string]string{"target": f.query.Target, "receiver": f.receiver} {
+		if host != "" {
+			f.params.Set(name, host) // v0.10.0 takes no URL
+		}
+	}
 	f.params.Set("limit", strconv.Itoa(f.query.Limit))
 	return f, nil
 }

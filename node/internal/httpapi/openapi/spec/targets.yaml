@@ -68,7 +68,9 @@ paths:
       operationId: setTargetLimits
       tags: [targets]
       summary: Override a target's limits
-      description: The request replaces any earlier limits. An empty object restores the configured limits.
+      description: >-
+        The request replaces any earlier limits. An empty object restores the configured limits. The scopes `region` and `fleet` include
+        nodes that start later, and a node follows the latest request that covers it.
       security: *admin
       parameters:
         - {$ref: "#/components/parameters/Host"}
@@ -88,13 +90,13 @@ components:
       in: query
       description: >-
         The nodes that the change covers. The default is `node`, and `region` for the pause of a route or a backend. For those, `fleet`
-        includes the other regions' backends at the same servers. The pause of a loopback host covers one node.
-      schema: {type: string, enum: [node, region, fleet]}
+        includes the other regions' backends at the same servers. The pause of a loopback host covers one node. `cluster` means `region`.
+      schema: {type: string, enum: [node, region, fleet, cluster]}
     Host:
       name: host
       in: path
       required: true
-      description: "`host` or `host:port` as in a job's URL, or `pool@` and a pool's ID."
+      description: "`host` or `host:port` as in a job's URL, a percent-encoded URL, or `pool@` and a pool's ID."
       schema: {type: string}
       example: api.example.com
   responses:
