@@ -25,8 +25,8 @@ type ForwarderConfig struct {
 	// Forwarder uses net/http/httptrace instead, which http.Transport supports.
 	Unsent func(error) bool
 	Seal   Seal
-	// TransportSigns means that Transport signs the requests, which then only name their sender and receiver. It can thus send several
-	// under one signature.
+	// TransportSigns means that Transport signs the requests that name their sender and receiver. It can thus send several under
+	// one signature.
 	TransportSigns bool
 
 	// ConnectTimeout bounds the wait for a connection; 0 means 5 s. If Unsent is set, Transport must enforce this timeout itself.

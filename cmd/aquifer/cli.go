@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 
 	"github.com/alecthomas/kong"
 
@@ -87,16 +85,12 @@ func run(p *process) exitCode {
 	return report(p.stderr, runSelected(p, ctx))
 }
 
-// checkRepeatedFlags rejects a flag with one value that is given twice, because the parser would drop the first value and the command
-// would change less than the user meant. Commands that start a program keep the convention that a later flag overrides a default.
+// checkRepeatedFlags rejects a filter's flag that is given twice, because the parser would drop the first value and the command would
+// cover less than the user meant. Any other flag overrides an earlier one, which wrapper scripts rely on.
 func checkRepeatedFlags(ctx *kong.Context) error {
-	command, _, _ := strings.Cut(ctx.Command(), " ")
-	if slices.Contains([]string{"serve", "proxy", "run", "batch", "demo", "pilot", "sink", "check", "config"}, command) {
-		return nil
-	}
 	seen := make(map[*kong.Flag]bool)
 	for _, step := range ctx.Path {
-		if f := step.Flag; f != nil && !f.IsBool() && !f.IsCumulative() {
+		if f := step.Flag; f != nil && f.Tag.Has("once") {
 			if seen[f] {
 				return fail(exitUsage, "--%s must be given only once; run the command once for each value", f.Name)
 			}

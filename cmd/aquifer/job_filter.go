@@ -18,16 +18,16 @@ import (
 
 // filterFlags select the jobs to list, cancel or redrive.
 type filterFlags struct {
-	User           nonEmpty       `help:"Only jobs of this tenant." placeholder:"NAME"`
-	Status         nonEmpty       `help:"Only jobs in this status: queued, completed or failed." placeholder:"STATUS"`
-	To             nonEmpty       `name:"target" help:"Only jobs for this target: its host, or its URL without a path." placeholder:"HOST[:PORT]"`
-	ResponseStatus nonEmpty       `help:"Only jobs whose latest response had this status, such as 401 or 4xx." placeholder:"CODE"`
-	Reason         nonEmpty       `help:"Only jobs whose failure reason starts with this text." placeholder:"TEXT"`
-	KeyPrefix      nonEmpty       `help:"Only jobs whose idempotency key starts with this text." placeholder:"TEXT"`
-	OrderKey       nonEmpty       `help:"Only jobs with this order key." placeholder:"TEXT"`
-	Hook           nonEmpty       `name:"webhook" help:"Only jobs whose delivery is in this state: none, pending, delivered, rejected, failed or skipped." placeholder:"STATE"`
-	Receiver       nonEmpty       `help:"Only jobs whose webhook goes to this host." placeholder:"HOST[:PORT]"`
-	Since          *time.Duration `help:"Only jobs that finished, or are unfinished and were accepted, within this time, such as 30m." placeholder:"TIME"`
+	User           nonEmpty       `once:"" help:"Only jobs of this tenant." placeholder:"NAME"`
+	Status         nonEmpty       `once:"" help:"Only jobs in this status: queued, completed or failed." placeholder:"STATUS"`
+	To             nonEmpty       `once:"" name:"target" help:"Only jobs for this target: its host, or its URL without a path." placeholder:"HOST[:PORT]"`
+	ResponseStatus nonEmpty       `once:"" help:"Only jobs whose latest response had this status, such as 401 or 4xx." placeholder:"CODE"`
+	Reason         nonEmpty       `once:"" help:"Only jobs whose failure reason starts with this text." placeholder:"TEXT"`
+	KeyPrefix      nonEmpty       `once:"" help:"Only jobs whose idempotency key starts with this text." placeholder:"TEXT"`
+	OrderKey       nonEmpty       `once:"" help:"Only jobs with this order key." placeholder:"TEXT"`
+	Hook           nonEmpty       `once:"" name:"webhook" help:"Only jobs whose delivery is in this state: none, pending, delivered, rejected, failed or skipped." placeholder:"STATE"`
+	Receiver       nonEmpty       `once:"" help:"Only jobs whose webhook goes to this host." placeholder:"HOST[:PORT]"`
+	Since          *time.Duration `once:"" help:"Only jobs that finished, or are unfinished and were accepted, within this time, such as 30m." placeholder:"TIME"`
 	Scope          filterScope    `embed:""`
 }
 

@@ -170,7 +170,7 @@ func TestServeTunesRuntimeUnlessOverridden(t *testing.T) {
 		env  []string
 		want string
 	}{
-		{nil, fmt.Sprintf("go_gc_gogc_percent %d\n", gcPercent)},
+		{[]string{"AQUIFER_MEMORY_LIMIT_MB=0"}, fmt.Sprintf("go_gc_gogc_percent %d\n", gcPercent)},
 		{[]string{"GOGC=50"}, "go_gc_gogc_percent 50\n"},
 		{[]string{"GOMAXPROCS="}, fmt.Sprintf("go_sched_gomaxprocs_threads %d\n", max(defaultThreads(), 2))},
 		{[]string{"GOMAXPROCS=2"}, "go_sched_gomaxprocs_threads 2\n"},

@@ -23,7 +23,7 @@ const wholeHost = "all calls"
 // pauseFlags are common to pause and resume.
 type pauseFlags struct {
 	Name  nonEmpty `arg:"" name:"name" help:"A route, a backend's name or address, HOST[:PORT], a URL, or pool@ID."`
-	Route nonEmpty `placeholder:"ROUTE" help:"Look for the backend only in this route."`
+	Route nonEmpty `once:"" placeholder:"ROUTE" help:"Look for the backend only in this route."`
 	scopeFlags
 	targetFlags
 }
@@ -49,6 +49,9 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ clien
 	switch unseen := len(list.Targets) == 0 || list.Targets[0].Target == ""; {
 	case unseen && len(shown.Backends) > 0:
 		shown.Targets = nil
+		if len(list.Targets) == 0 {
+			warnIfHostRuns(p, remote, f.scope(client.ScopeRegion), name)
+		}
 	case unseen && route == "" && list.PendingWebhooks == 0:
 		warnIfUnused(p, remote, f.scope(client.ScopeRegion), name, ", and no such route or backend; aquifer status lists the names")
 	}

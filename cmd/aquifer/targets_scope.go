@@ -48,8 +48,25 @@ func reportLeftOut(p *process, list client.TargetList) {
 	if regions != nil {
 		fmt.Fprintf(p.stderr, "aquifer: left out %s; --fleet includes all regions\n", printable(strings.Join(regions, ", ")))
 	}
+	if list.StoppedNodes != nil {
+		fmt.Fprintf(p.stderr, "aquifer: not running: %s; a node gets the change when it starts, if another member runs by then\n",
+			printable(strings.Join(list.StoppedNodes, ", ")))
+	}
 	if list.OnlyThisNode && list.LeftOut == nil { // v0.10.0 does not name them
 		fmt.Fprintln(p.stderr, "aquifer: left out the other nodes; --fleet includes them")
+	}
+}
+
+// warnIfHostRuns warns if the URL of a backend, which stands only for that backend, is also the target of jobs.
+func warnIfHostRuns(p *process, remote *client.Client, scope, name string) {
+	target := job.TargetOf(name)
+	if target == "" {
+		return
+	}
+	host := job.Lane{Target: target}.Host()
+	list, _ := remote.TargetsIn(context.Background(), scope) // the list serves only this warning
+	if slices.ContainsFunc(list.Targets, func(t client.Target) bool { return t.Host == host }) {
+		fmt.Fprintf(p.stderr, "aquifer: warning: this URL stands only for the backend; write %s to include the jobs for its host\n", printable(host))
 	}
 }
 

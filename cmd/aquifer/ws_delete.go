@@ -11,8 +11,8 @@ import (
 
 // wsDeleteCommand deletes a transcript.
 type wsDeleteCommand struct {
-	Session nonEmpty `placeholder:"ID" help:"The session whose transcript to delete."`
-	Key     nonEmpty `placeholder:"KEY" help:"The session's key in GET /websocket/sessions, instead of --session."`
+	Session nonEmpty `once:"" placeholder:"ID" help:"The session whose transcript to delete."`
+	Key     nonEmpty `once:"" placeholder:"KEY" help:"The session's key in GET /websocket/sessions, instead of --session."`
 	nodeFlags
 }
 

@@ -177,7 +177,7 @@ func (h *handler) applyLimits(w http.ResponseWriter, r *http.Request, o store.Ov
 	reach := cmp.Or(scope, fanout.Node)
 	list := targetList{Scope: string(scope), LeftOut: h.Peers.LeftOut(reach)}
 	if err == nil && !h.Pauses.Alone() { // only now, so that a host beyond the limit on overrides gets no record
-		list.MissingNodes, err = h.Pauses.Limit(r.Context(), reach, host, o)
+		list.Status, err = h.Pauses.Limit(r.Context(), reach, host, o)
 	}
 	if err != nil {
 		return h.fail(w, r, err)

@@ -51,7 +51,7 @@ type Log struct {
 
 // Settled implements webhook.Observer.
 func (l *Log) Settled(j *job.Job, w job.Webhook) {
-	if !w.State.Owable() {
+	if dropped := w.LastError == job.Cancelled; dropped || !w.State.Owable() {
 		return
 	}
 	added, inGroup := Entry{j.WebhookLane().Host(), w.State, j.ID, time.Now().UnixMilli()}, 0

@@ -3,6 +3,7 @@ package pauses
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
@@ -20,8 +21,9 @@ type broadcast struct {
 	Missing  []string        `cbor:"4,keyasint,omitempty"` // those of them that have not confirmed it
 
 	// v0.10.0 lacks these fields. Records has the record of Limits, and Latest is the time of the command that the responders now follow.
-	Records records `cbor:"5,keyasint,omitempty"`
-	Latest  int64   `cbor:"6,keyasint,omitempty"`
+	Records records  `cbor:"5,keyasint,omitempty"`
+	Latest  int64    `cbor:"6,keyasint,omitempty"`
+	Stopped []string `cbor:"7,keyasint,omitempty"` // see Status.StoppedNodes
 }
 
 // EndWaits ends the waits that a host has asked for, in the whole region. It returns the nodes that have not confirmed that.
@@ -44,9 +46,10 @@ func (s *Service) broadcast(ctx context.Context, scope fanout.Scope, request bro
 		Scope: scope, Timeout: exchangeTimeout, Member: send(s.cfg.Peers, false), Region: send(s.cfg.Regions, true),
 		Self: func(ctx context.Context) (broadcast, error) { return s.applyBroadcast(ctx, request) },
 	})
-	response.Missing = s.withoutStopped(ctx, fanout.Names(result.Missing))
+	response.Missing, response.Stopped = s.splitStopped(ctx, fanout.Names(result.Missing))
 	for _, r := range result.All() {
-		response.Missing, response.Latest = append(response.Missing, r.Missing...), max(response.Latest, r.Latest)
+		response.Missing, response.Stopped = append(response.Missing, r.Missing...), append(response.Stopped, r.Stopped...)
+		response.Latest = max(response.Latest, r.Latest)
 	}
 	return response, err
 }
@@ -55,9 +58,9 @@ func (s *Service) applyBroadcast(ctx context.Context, request broadcast) (respon
 	switch {
 	case request.Limits == nil:
 		return response, s.cfg.Hosts.EndWaits(ctx, request.Host)
-	case request.Records == nil: // from v0.10.0, which does not say what the command covers
-		_, err = s.Limit(ctx, fanout.Node, request.Host, *request.Limits)
-		return response, err
+	case request.Records == nil: // v0.10.0 does not say what its command covers, but sends it only to whole regions
+		key := limit{limitName{s.scopeName(fanout.Region), request.Host}, *request.Limits}.key()
+		request.Records = records{key: {At: s.current().nextTime(time.Now())}}
 	}
 	s.merge(request.Records)
 	response.Latest = s.followed(s.current().limits(), request.Host).SetAt

@@ -87,7 +87,7 @@ func (s *Service) SetHost(ctx context.Context, host string, sel Selection, pause
 		}
 		s.refreshRegions(ctx)
 		status := s.Status(sel)
-		if status.MissingNodes = s.unconfirmed(ctx); fleet {
+		if status.MissingNodes, status.StoppedNodes = s.absentees(ctx); fleet {
 			status.OtherRegions = hostViews(request.Hosts, responses, regions)
 		} else if paused {
 			unaware := slices.DeleteFunc(regions, func(r string) bool { return responses[r].Records != nil || !s.cfg.MayTakeOver(r) })

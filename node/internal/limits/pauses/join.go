@@ -10,7 +10,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// joinPatience is how long a node that starts holds its jobs for silent members. After that, a lost peer must not stop its work.
+// joinPatience is how long a node that has crashed holds its jobs for silent members. After that, a lost peer must not stop its work.
+// A planned start does not wait for them, because they have often been stopped on purpose.
 const joinPatience = 30 * time.Second
 
 // join gets the changes that the node has missed, and then lets it send. A node without peers asks the other regions.
@@ -97,7 +98,7 @@ func (s *Service) awaitsPeers(host string) bool {
 // release lets the held jobs start, unless a silent member may have records that the node lacks. asked is the result of an exchange.
 func (s *Service) release(ctx context.Context, asked bool) {
 	mayLack := s.uninformed.Load() && !s.heardFromInformed()
-	awaits := mayLack && time.Since(s.loadedAt) < joinPatience && (s.cfg.Unlisted() || len(s.unconfirmed(ctx)) > 0)
+	awaits := mayLack && time.Since(s.loadedAt) < joinPatience && (s.cfg.Unlisted() || s.cfg.Crashed() && len(s.unconfirmed(ctx)) > 0)
 	if asked && !awaits {
 		_ = s.applyRoutes(ctx) // Run tries again
 		s.uninformed.Store(false)

@@ -101,9 +101,9 @@ func (s *Service) followed(all limits, host string) (l limit) {
 	return l
 }
 
-// Limit replaces the limits of a host at the nodes of a scope, including future ones. It returns the nodes and regions that have not
-// confirmed the change.
-func (s *Service) Limit(ctx context.Context, scope fanout.Scope, host string, o store.Override) (missing []string, err error) {
+// Limit replaces the limits of a host at the nodes of a scope, including future ones. The status names the nodes and regions that
+// have not confirmed the change.
+func (s *Service) Limit(ctx context.Context, scope fanout.Scope, host string, o store.Override) (_ Status, err error) {
 	key := limit{limitName{s.scopeName(scope), host}, o}.key()
 	var response broadcast
 	for range 3 { // another node may follow a command from a clock that is ahead
@@ -113,5 +113,5 @@ func (s *Service) Limit(ctx context.Context, scope fanout.Scope, host string, o 
 			break
 		}
 	}
-	return response.Missing, err
+	return Status{MissingNodes: response.Missing, StoppedNodes: response.Stopped}, err
 }

@@ -100,28 +100,36 @@ func (s *Service) exchange(ctx context.Context) (asked bool) {
 
 // unconfirmed returns the present and former members that may send without the records of the latest exchange.
 func (s *Service) unconfirmed(ctx context.Context) []string {
+	mayRun, _ := s.absentees(ctx)
+	return mayRun
+}
+
+// absentees returns the present and former members that have missed the latest exchange.
+func (s *Service) absentees(ctx context.Context) (mayRun, stopped []string) {
 	s.mu.Lock()
 	absent := s.absent
 	s.mu.Unlock()
-	return s.withoutStopped(ctx, absent)
+	return s.splitStopped(ctx, absent)
 }
 
-// withoutStopped removes the members that do not run. Such a node asks for the records before it sends again.
-func (s *Service) withoutStopped(ctx context.Context, names []string) (left []string) {
+// splitStopped finds the members that do not run. Such a node asks for the records before it sends again.
+func (s *Service) splitStopped(ctx context.Context, names []string) (mayRun, stopped []string) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	stopped := make([]bool, len(names))
+	refuses := make([]bool, len(names))
 	var probing sync.WaitGroup
 	for i, name := range names {
-		probing.Go(func() { stopped[i] = s.cfg.Refuses != nil && s.cfg.Refuses(ctx, name) })
+		probing.Go(func() { refuses[i] = s.cfg.Refuses != nil && s.cfg.Refuses(ctx, name) })
 	}
 	probing.Wait()
 	for i, name := range names {
-		if !stopped[i] {
-			left = append(left, name)
+		if refuses[i] {
+			stopped = append(stopped, name)
+		} else {
+			mayRun = append(mayRun, name)
 		}
 	}
-	return left
+	return mayRun, stopped
 }
 
 // ServeHTTP responds to a peer's exchange.

@@ -36,6 +36,8 @@ type Config struct {
 	Fanout *fanout.Peers
 	// Unlisted reports whether nodes run that the member list lacks, as those of a cluster that this node cannot join.
 	Unlisted func() bool
+	// Crashed reports whether the node's previous process has ended without a shutdown.
+	Crashed func() bool
 	// Refuses reports whether a member's port refuses connections, so that it does not run. It is nil without a cluster.
 	Refuses func(ctx context.Context, id string) bool
 
@@ -190,6 +192,8 @@ type Status struct {
 	Backends []View `json:"backends,omitempty"`
 	// MissingNodes did not respond to the latest exchange, so they may still send requests.
 	MissingNodes []string `json:"missing_nodes,omitempty"`
+	// StoppedNodes have not got a change, because they do not run. They ask the running members for it when they start.
+	StoppedNodes []string `json:"stopped_nodes,omitempty"`
 	// OtherRegions lists the regions that have a backend at the server of a paused one, or have not responded.
 	OtherRegions []RegionView `json:"other_regions,omitempty"`
 }

@@ -50,7 +50,8 @@ type Table struct {
 
 	learned  chan struct{} // closed once the members have been asked for their tables
 	outdated bool          // the stored table was older than TTL
-	saved    []store.Pair  // owned by Run
+	crashed  bool
+	saved    []store.Pair // owned by Run
 
 	mu      sync.RWMutex // guards entries
 	entries map[nodeName]Entry
@@ -72,9 +73,9 @@ func (t *Table) Run(ctx context.Context) error {
 	var listed []string
 	for range ctxtime.Rounds(ctx, tick) {
 		listed = t.track(listed)
-		t.save(ctx)
+		t.save(ctx, true)
 	}
-	t.save(context.WithoutCancel(ctx))
+	t.save(context.WithoutCancel(ctx), false)
 	return nil
 }
 

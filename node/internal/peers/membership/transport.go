@@ -25,13 +25,16 @@ func (c *Cluster) bundlingTransport() http.RoundTripper {
 // receiverHeader has the ID of the member to which the Forwarder addresses a request.
 const receiverHeader = "X-Aquifer-Peer-To"
 
-// signingTransport signs each request that goes onto the wire.
+// signingTransport signs each request that names its receiver.
 type signingTransport struct {
 	seal cluster.Seal
 	next http.RoundTripper
 }
 
 func (t signingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Header[receiverHeader] == nil { // the Forwarder asks a member that rejects its signature whether it is ready
+		return t.next.RoundTrip(r)
+	}
 	hash := sha256.New()
 	if r.GetBody != nil && t.seal.Enforced() {
 		body, _ := r.GetBody() // it is in memory

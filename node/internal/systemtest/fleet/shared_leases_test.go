@@ -137,10 +137,7 @@ func TestRestartedLenderHonorsItsLeases(t *testing.T) {
 		w := r.Watch(5 * time.Second)
 		w.Keeps("restarted", 32)
 		wantRate(w, "restarted", b, 7)
-	}, fixture.Shares(30, 30), func(c *node.Config) {
-		// Only a route's host gets requests while a restarted node waits for a silent peer.
-		c.Routes = map[string]node.Route{"api": {URL: "http://target.test"}}
-	})
+	}, fixture.Shares(30, 30))
 }
 
 // peak returns the most requests that the target has received in any second.

@@ -114,7 +114,7 @@ func TestInvalidFiltersChangeNothing(t *testing.T) {
 			{"/jobs/cancel?all=true&user=bob", "", "a parameter must be one of"},
 			{"/jobs/cancel?all=true", `{"user_id":"bob"}`, "must be in the query string"},
 			{"/jobs/cancel?all=true&status=failed", "", "only unfinished jobs"},
-			{"/jobs/cancel?all=true&scope=region", "", "scope must be node or cluster"},
+			{"/jobs/cancel?all=true&scope=world", "", "scope must be node, region, fleet"},
 			{"/jobs/redrive?status=queued", "", "only finished jobs"},
 			{"/jobs/redrive?response_status=40", "", "such as 401"},
 			{"/jobs/redrive?response_status=40x", "", "such as 401"},

@@ -163,6 +163,33 @@ func TestNodeThatRestartsWithoutItsPeerRunsItsJobsInTheEnd(t *testing.T) {
 	})
 }
 
+func TestPlannedRestartDoesNotWaitForAPeerThatIsGone(t *testing.T) {
+	run(t, 2, func(t *testing.T, w *world) {
+		time.Sleep(time.Second)
+		for _, n := range w.ams {
+			n.Stop()
+		}
+		w.Net.Cut(w.ams[0].Machine, w.ams[1].Machine)
+		w.ams[0].Start()
+		start := time.Now()
+		w.submitSome(w.ams[0])
+		if w.Until(time.Minute, "a job has run", func() bool { return len(w.ran()) > 0 }); time.Since(start) > 15*time.Second {
+			t.Errorf("the first job ran after %v", time.Since(start))
+		}
+	})
+}
+
+func TestPauseAndLimitNameAStoppedMember(t *testing.T) {
+	run(t, 2, func(t *testing.T, w *world) {
+		w.ams[1].Kill(nodetest.ProcessDeath)
+		pause, err := w.ams[0].Client().SetPausedIn(t.Context(), client.ScopeRegion, "api.test", "", true)
+		limit := w.limit(w.iad[0], client.ScopeFleet, 1)
+		if got := fmt.Sprint(pause.MissingNodes, pause.StoppedNodes, limit.StoppedNodes); err != nil || got != "[] [ams-2] [ams-2]" {
+			t.Errorf("got %s, %v", got, err)
+		}
+	})
+}
+
 func TestNodesThatStartTogetherWaitForAMemberWithThePause(t *testing.T) {
 	run(t, 3, func(_ *testing.T, w *world) {
 		w.submitSome(w.ams[0], delayed)
