@@ -90,7 +90,7 @@ func (w *limitWiring) addBackendPauses(ctx context.Context) error {
 	others.Census = senders{others.Census, w.peers}
 	cfg.NodeID, cfg.Fanout = w.cfg.memberID(), &others
 	if w.peers.cluster != nil {
-		cfg.Peers, cfg.Refuses, cfg.Crashed = w.peers.cluster, w.peers.census.Refuses, w.peers.census.Crashed
+		cfg.Peers, cfg.Refuses = w.peers.cluster, w.peers.census.Refuses
 		cfg.Unlisted = func() bool { return w.storage.replicator != nil && len(w.storage.replicator.Strangers()) > 0 }
 	}
 	if w.peers.regions != nil {

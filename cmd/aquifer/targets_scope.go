@@ -49,7 +49,7 @@ func reportLeftOut(p *process, list client.TargetList) {
 		fmt.Fprintf(p.stderr, "aquifer: left out %s; --fleet includes all regions\n", printable(strings.Join(regions, ", ")))
 	}
 	if list.StoppedNodes != nil {
-		fmt.Fprintf(p.stderr, "aquifer: not running: %s; a node gets the change when it starts, if another member runs by then\n",
+		fmt.Fprintf(p.stderr, "aquifer: not running: %s; a node gets the change when it starts, if it can reach another member\n",
 			printable(strings.Join(list.StoppedNodes, ", ")))
 	}
 	if list.OnlyThisNode && list.LeftOut == nil { // v0.10.0 does not name them

@@ -10,8 +10,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// joinPatience is how long a node that has crashed holds its jobs for silent members. After that, a lost peer must not stop its work.
-// A planned start does not wait for them, because they have often been stopped on purpose.
+// joinPatience is how long a node that starts holds its jobs for running nodes that it cannot join. It does not wait for members that are
+// merely silent, because those have often stopped for good.
 const joinPatience = 30 * time.Second
 
 // join gets the changes that the node has missed, and then lets it send. A node without peers asks the other regions.
@@ -95,10 +95,10 @@ func (s *Service) awaitsPeers(host string) bool {
 	return len(s.cfg.Peers.PeerIDs()) > 0
 }
 
-// release lets the held jobs start, unless a silent member may have records that the node lacks. asked is the result of an exchange.
+// release lets the held jobs start, unless a node that it cannot join may have records that the node lacks. asked is the result of an exchange.
 func (s *Service) release(ctx context.Context, asked bool) {
 	mayLack := s.uninformed.Load() && !s.heardFromInformed()
-	awaits := mayLack && time.Since(s.loadedAt) < joinPatience && (s.cfg.Unlisted() || s.cfg.Crashed() && len(s.unconfirmed(ctx)) > 0)
+	awaits := mayLack && time.Since(s.loadedAt) < joinPatience && s.cfg.Unlisted()
 	if asked && !awaits {
 		_ = s.applyRoutes(ctx) // Run tries again
 		s.uninformed.Store(false)

@@ -36,8 +36,6 @@ type Config struct {
 	Fanout *fanout.Peers
 	// Unlisted reports whether nodes run that the member list lacks, as those of a cluster that this node cannot join.
 	Unlisted func() bool
-	// Crashed reports whether the node's previous process has ended without a shutdown.
-	Crashed func() bool
 	// Refuses reports whether a member's port refuses connections, so that it does not run. It is nil without a cluster.
 	Refuses func(ctx context.Context, id string) bool
 
@@ -65,7 +63,7 @@ type Service struct {
 	applied sync.Map // the record that each host's override has last followed, by key
 
 	// starting is set during join, uninformed until the node has the records of its peers, and held once Holds has returned true.
-	// awaiting is set while an uninformed node waits for silent members.
+	// awaiting is set while an uninformed node waits for the nodes of Unlisted.
 	starting, uninformed, awaiting, held atomic.Bool
 	loadedAt                             time.Time
 

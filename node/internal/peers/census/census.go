@@ -50,8 +50,7 @@ type Table struct {
 
 	learned  chan struct{} // closed once the members have been asked for their tables
 	outdated bool          // the stored table was older than TTL
-	crashed  bool
-	saved    []store.Pair // owned by Run
+	saved    []store.Pair  // owned by Run
 
 	mu      sync.RWMutex // guards entries
 	entries map[nodeName]Entry
@@ -73,9 +72,9 @@ func (t *Table) Run(ctx context.Context) error {
 	var listed []string
 	for range ctxtime.Rounds(ctx, tick) {
 		listed = t.track(listed)
-		t.save(ctx, true)
+		t.save(ctx)
 	}
-	t.save(context.WithoutCancel(ctx), false)
+	t.save(context.WithoutCancel(ctx))
 	return nil
 }
 

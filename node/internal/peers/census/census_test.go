@@ -94,7 +94,7 @@ func TestSleepingRegionMayHaveAJobUnlessItStoppedEmpty(t *testing.T) {
 	id, _ := job.IDs{Tag: job.TagOf("b"), Rand: rand.Reader}.New(time.Now())
 	for _, stopped := range []bool{false, true} {
 		stored := make(records)
-		load(t, stored, Entry{ID: "b", Region: "ams", At: time.Now().UnixMilli(), StartedAt: 1, Leaving: stopped, Stopped: stopped}).save(t.Context(), true)
+		load(t, stored, Entry{ID: "b", Region: "ams", At: time.Now().UnixMilli(), StartedAt: 1, Leaving: stopped, Stopped: stopped}).save(t.Context())
 		if err := load(t, stored).CheckAbsent(t.Context(), id, func(string) bool { return true }); (err == nil) != stopped {
 			t.Errorf("stopped is %v: got %v", stopped, err)
 		}
@@ -139,7 +139,7 @@ func TestClearedTimeOutlastsARestartButNotTheMembersNextProcess(t *testing.T) {
 	for _, id := range []string{"b", "uncopied", "stranger"} {
 		table.RecordCleared(id, 7)
 	}
-	table.save(t.Context(), true)
+	table.save(t.Context())
 	table = load(t, stored, final)
 	if table.ClearedBefore("b") != 7 || table.ClearedBefore("uncopied") != 0 || len(table.others()) != 2 {
 		t.Errorf("got %+v", table.others())

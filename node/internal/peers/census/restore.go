@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -22,8 +21,6 @@ const (
 
 	// The keys of the stored table. v0.9.0 reads and writes them too.
 	entriesKey, listKey, awaitedKey = "census", "departed", "members"
-	// runningKey holds "true" until the process stops in order.
-	runningKey = "running"
 )
 
 // list is the table as a starting node gets it. v0.9.0 has only Node and Members.
@@ -71,7 +68,7 @@ func (t *Table) Load(ctx context.Context) (awaited []string, _ error) {
 		return nil, nil
 	}
 	stored := make(map[string][]byte)
-	for _, key := range []string{entriesKey, listKey, awaitedKey, runningKey} {
+	for _, key := range []string{entriesKey, listKey, awaitedKey} {
 		pairs, err := t.Records.ReadPairs(ctx, []byte(key), []byte(key+"\x00"), 1)
 		if err != nil {
 			return nil, err
@@ -84,13 +81,9 @@ func (t *Table) Load(ctx context.Context) (awaited []string, _ error) {
 	_ = json.Unmarshal(stored[listKey], &l) // a missing or unreadable value adds nothing
 	_ = json.Unmarshal(stored[entriesKey], &l.Entries)
 	t.addList(l)
-	t.crashed = string(stored[runningKey]) == "true"
 	t.outdated = !l.Hour.IsZero() && time.Since(l.Hour) > TTL
 	return strings.Fields(string(stored[awaitedKey])), nil
 }
-
-// Crashed reports whether the previous process has ended without a shutdown.
-func (t *Table) Crashed() bool { return t.crashed }
 
 // learn adds the tables of the other members. They replace an outdated one, whose nodes may have left long ago.
 func (t *Table) learn(ctx context.Context) {
@@ -115,7 +108,7 @@ func (t *Table) learn(ctx context.Context) {
 }
 
 // save stores the table if it has changed. It leaves out the reports of running nodes, so a stable fleet writes once an hour.
-func (t *Table) save(ctx context.Context, running bool) {
+func (t *Table) save(ctx context.Context) {
 	entries := t.others()
 	for i, e := range entries {
 		if e.Fresh(time.Now()) && !e.Leaving && e.Evidence == 0 {
@@ -124,10 +117,7 @@ func (t *Table) save(ctx context.Context, running bool) {
 	}
 	entriesText, _ := json.Marshal(entries) // every field can be encoded
 	listText, _ := json.Marshal(t.list(nil))
-	pairs := []store.Pair{
-		{Key: []byte(entriesKey), Value: entriesText}, {Key: []byte(listKey), Value: listText},
-		{Key: []byte(runningKey), Value: strconv.AppendBool(nil, running)},
-	}
+	pairs := []store.Pair{{Key: []byte(entriesKey), Value: entriesText}, {Key: []byte(listKey), Value: listText}}
 	if t.Awaited != nil {
 		pairs = append(pairs, store.Pair{Key: []byte(awaitedKey), Value: []byte(strings.Join(t.Awaited(), " "))})
 	}

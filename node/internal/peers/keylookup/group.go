@@ -12,6 +12,9 @@ import (
 // Concurrent lookups at one peer travel as one request. A bundle would also save their HTTP requests, but a lookup is so small that the
 // rest of a request's path would still cost ten times as much as the lookup.
 
+// maxGroupedKeyBytes keeps a full group far below the size of request that a peer accepts.
+const maxGroupedKeyBytes = 2 << 10
+
 // groupKey is what the lookups of one request have in common.
 type groupKey struct {
 	peer       *peer
@@ -36,7 +39,7 @@ func (s *Service) await(to groupKey, l lookup, timeout time.Duration) (response,
 	expiry := time.NewTimer(timeout)
 	defer expiry.Stop()
 	q := &question{key: l.key, order: l.order, done: make(chan struct{})}
-	if l.order != nil || !to.peer.takesGroups.Load() {
+	if l.order != nil || len(l.key.UserID)+len(l.key.Name) > maxGroupedKeyBytes || !to.peer.takesGroups.Load() {
 		go s.sendAlone(to, q)
 	} else {
 		s.join(to, q)

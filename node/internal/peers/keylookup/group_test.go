@@ -3,9 +3,12 @@ package keylookup
 import (
 	"runtime"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // onOneCore makes goroutines wait for each other, as they do on a busy node.
@@ -42,6 +45,22 @@ func TestConcurrentLookupsShareARequestAndKeepTheirResults(t *testing.T) {
 		for i := range burstSize { // before the next probe, so only the group can have announced them
 			c.submit(keyOf("user-"+strconv.Itoa(i), "1"), "duplicate", 0)
 		}
+	})
+}
+
+func TestConcurrentRepeatsOfVeryLongKeysAreFound(t *testing.T) {
+	onOneCore(t)
+	pair(t, func(_ *testing.T, a, b *testNode) {
+		var running sync.WaitGroup
+		keys := make([]job.Request, burstSize)
+		for i := range keys {
+			keys[i] = keyOf("ada", strconv.Itoa(i)+strings.Repeat("k", maxRequestBytes/burstSize))
+			b.submit(keys[i], "accepted", 0)
+		}
+		for _, key := range keys {
+			running.Go(func() { a.submit(key, "duplicate", 0) })
+		}
+		running.Wait()
 	})
 }
 

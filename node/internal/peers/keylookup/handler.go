@@ -16,8 +16,8 @@ import (
 // Path is the route at which a node serves lookups. A node that predates it responds with 404 and counts as down.
 const Path = "/internal/cluster/keys"
 
-// maxRequestBytes is far more than a group of the longest user IDs and keys needs.
-const maxRequestBytes = 1 << 20
+// maxRequestBytes allows for a key that fills the body of a submission.
+const maxRequestBytes = 2 << 20
 
 // wireKey is an idempotency key. Its parts are bytes, because a header may supply invalid UTF-8.
 type wireKey struct {

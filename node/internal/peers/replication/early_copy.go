@@ -36,6 +36,9 @@ func (r *Replicator) CopyEarly(ctx context.Context, s *job.Snapshot, claim early
 	}
 	in.early.Store(id, c)
 	return &earlycopy.Copy{Claimed: claimed, Duplicate: !c.duplicate.IsZero(), Delete: func() {
+		if claimed { // otherwise the job may be the duplicate of one that has the claim
+			r.withdraw(c)
+		}
 		in.takeEarly(id).unlock()
 		r.markChanged(id)
 		r.awaitDeletion(ctx, c)

@@ -3,6 +3,7 @@ package replication_test
 import (
 	"context"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,9 +19,14 @@ type failingStore struct {
 	*pebblestore.Store
 	begun chan *job.Job
 	fail  chan error
+	// failed is set after the first insert. Later ones succeed.
+	failed atomic.Bool
 }
 
-func (s *failingStore) Insert(_ context.Context, j *job.Job, _ store.Durability) (store.Inserted, error) {
+func (s *failingStore) Insert(ctx context.Context, j *job.Job, d store.Durability) (store.Inserted, error) {
+	if s.failed.Swap(true) {
+		return s.Store.Insert(ctx, j, d)
+	}
 	s.begun <- j
 	return store.Inserted{}, <-s.fail
 }
@@ -30,8 +36,8 @@ func (s *failingStore) InsertBegun(ctx context.Context, j *job.Job, _ time.Time,
 }
 
 // beginFailingInsert starts a node, and returns once it has written a job's claim and copy. The function ends the job's insert.
-func (w *world) beginFailingInsert(s client.Submission) (_ *member, _ *job.Job, fail func(error)) {
-	m, failing := w.member("a", sharedKeys), &failingStore{begun: make(chan *job.Job), fail: make(chan error)}
+func (w *world) beginFailingInsert(s client.Submission, env ...string) (_ *member, _ *job.Job, fail func(error)) {
+	m, failing := w.member("a", env...), &failingStore{begun: make(chan *job.Job), fail: make(chan error)}
 	m.openStore = func(ctx context.Context, o node.StoreOptions) (_ store.Store, err error) {
 		failing.Store, err = pebblestore.Open(ctx, pebblestore.Options{Dir: o.Path})
 		return failing, err
@@ -53,7 +59,7 @@ func TestRepeatIsNoDuplicateOfAFailedInsert(t *testing.T) {
 		t.Run(group, func(t *testing.T) {
 			w := newWorld(t)
 			s, b := w.job("ada", "k"), w.start("b", sharedKeys, "AQUIFER_REPLICATION_GROUP="+group, "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS=2000")
-			_, first, fail := w.beginFailingInsert(s)
+			_, first, fail := w.beginFailingInsert(s, sharedKeys)
 			if got, err := b.Submit(t.Context(), s); err == nil {
 				t.Errorf("during the insert, a repeat gets %+v", got)
 			}
@@ -70,10 +76,25 @@ func TestRepeatIsNoDuplicateOfAFailedInsert(t *testing.T) {
 	}
 }
 
+// Without shared idempotency, no claim makes the repeat wait for the end of the insert.
+func TestRejectedJobRunsIfARepeatWasCalledItsDuplicate(t *testing.T) {
+	w := newWorld(t)
+	s, b := w.job("ada", "k"), w.start("b")
+	_, first, fail := w.beginFailingInsert(s)
+	w.until("the copy has arrived", func() bool { return w.field(first.ID.String(), "holder") != "" })
+	s.WithDurability = "replicated"
+	if got, err := b.Submit(t.Context(), s); err != nil || got.JobID != first.ID.String() {
+		t.Errorf("the repeat gets %+v, %v", got, err)
+	}
+	fail(store.ErrFull)
+	w.awaitWebhooks(1)
+	w.checkSentOnce(1)
+}
+
 func TestCrashBeforeTheInsertRunsTheJobOnce(t *testing.T) {
 	w := newWorld(t)
 	s, b := w.job("ada", "k"), w.start("b", sharedKeys, "AQUIFER_REPLICATION_GROUP=other", "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS=2000")
-	a, first, fail := w.beginFailingInsert(s)
+	a, first, fail := w.beginFailingInsert(s, sharedKeys)
 	a.cable.cut() // neither Valkey nor the disk sees a write after this moment
 	disk := t.TempDir()
 	if err := os.CopyFS(disk, os.DirFS(a.dir)); err != nil {

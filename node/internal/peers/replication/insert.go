@@ -97,13 +97,16 @@ func (r *Replicator) insert(
 			return duplicateOf(r.holder(ctx, c.duplicate))
 		}
 		if demanded && !c.replicated {
-			r.markChanged(j.ID) // deletes the copy if it has arrived after all
+			r.withdraw(c) // the copy may have arrived after all
 			return store.Inserted{}, r.notReplicated(c.refused)
 		}
 	}
 	got, err = local(d)
 	switch c.done.Wait(); {
-	case err != nil || got.Holder != nil:
+	case err != nil:
+		r.withdraw(c)
+		r.markChanged(j.ID) // the job may be stored after all, and lack a copy
+	case got.Holder != nil:
 		r.markChanged(j.ID)
 	case c.replicated:
 		got.Durability = store.Replicated
@@ -115,7 +118,7 @@ func (r *Replicator) insert(
 }
 
 // awaitDeletion waits until the updater has deleted the copy of a job that was not stored. The caller then releases the job's claim.
-// In the other order, a repeat that waits for that claim would find the copy, and be reported as the duplicate of a job that never runs.
+// In the other order, a repeat that waits for that claim would find the copy, and then wait for a node that cannot store the job.
 func (r *Replicator) awaitDeletion(ctx context.Context, c *newCopy) {
 	if c.outcome == outcomeOK {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)

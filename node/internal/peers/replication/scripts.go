@@ -25,7 +25,8 @@ func newScript(body string) script {
 //	held:NODE     sorted set  job ID, scored by its expiry, or by 0 while the job has work left
 //	inbox:NODE    sorted set  the same, for copies that the node has yet to adopt
 //	taken:NODE    hash        job ID to the version under which another node has the job
-//	job:ID        hash        the copy; finished is 1, or else write.keep; large says that it has a payload
+//	job:ID        hash        the copy; finished is 1, or else write.keep; large says that it has a payload, and
+//	                          repeated that a submission was found to be its duplicate
 //	key:HASH      string      the ID of the job that has an idempotency key
 //	order:HASH    sorted set  the IDs of an order key's copies that have not ended, scored by job.Job.OrderSeq
 //	owner:HASH    hash        the owners.Record of a provider's object, and its time
@@ -192,7 +193,10 @@ local function insert(op, id, moves, keep, key, job, state, claim, order)
   local other = jobWith[indexName] -- false if the key is free, and nil if it was not read
   if other and other ~= id then
     local holder = call('HGET', copy(other), 'holder')
-    if holder and (holder ~= me or inInbox(other)) then return other end
+    if holder and (holder ~= me or inInbox(other)) then
+      call('HSET', copy(other), 'repeated', '1')
+      return other
+    end
   end
   if full then return FULL end
   local claimed = claim == '' and OK or claimKey(unpack(cjson.decode(claim)))
@@ -265,14 +269,20 @@ end
 
 local function remove(op, id)
   local holder = call('HGET', copy(id), 'holder')
-  if holder and (holder ~= me or op == 'delete' and inInbox(id)) then return FOREIGN end
-  delete(id, me)
+  if holder and (holder ~= me or op ~= 'discard' and inInbox(id)) then return FOREIGN end
+  if op == 'withdraw' and call('HEXISTS', copy(id), 'repeated') == 1 then
+    call('ZREM', held(me), id)
+    call('ZADD', inbox(me), 0, id)
+  else
+    delete(id, me)
+  end
   return OK
 end
 
 local function check(_, id) return call('EXISTS', copy(id)) == 1 and OK or MISSING end
 
-local ops, outcomes = {add = insert, claim = insert, set = update, put = update, delete = remove, discard = remove, check = check}, {}
+local ops = {add = insert, claim = insert, set = update, put = update, delete = remove, discard = remove, withdraw = remove, check = check}
+local outcomes = {}
 for i = 8, #ARGV, 9 do outcomes[#outcomes + 1] = ops[ARGV[i]](unpack(ARGV, i, i + 8)) end
 if #toHold > 0 then call('ZADD', bequest and inbox(me) or held(me), unpack(toHold)) end
 if #toIndex > 0 then call('MSET', unpack(toIndex)) end

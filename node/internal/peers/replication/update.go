@@ -31,6 +31,8 @@ type updater struct {
 	// rounds counts the rounds of copyChanged that have begun. lastCopied, which sem guards, is the last that succeeded.
 	rounds     atomic.Int64
 	lastCopied int64
+	// rejected holds the IDs of the jobs that were not stored, until their copies are withdrawn.
+	rejected sync.Map
 
 	mu      sync.Mutex // guards the fields below
 	changed map[job.ID]struct{}
@@ -55,6 +57,14 @@ func (r *Replicator) markChanged(id job.ID) {
 	}
 	if u.changed[id] = struct{}{}; len(u.changed) == 1 {
 		chans.Notify(u.wake)
+	}
+}
+
+// withdraw schedules the removal of the copy of a job that was rejected.
+func (r *Replicator) withdraw(c *newCopy) {
+	if c.op != "" { // else no copy was sent
+		r.updater.rejected.Store(c.id, nil)
+		r.markChanged(c.id)
 	}
 }
 
@@ -85,6 +95,11 @@ func (u *updater) copied(id job.ID) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.forget(id)
+}
+
+func (u *updater) isRejected(id job.ID) bool {
+	_, ok := u.rejected.Load(id)
+	return ok
 }
 
 // finished stops counting a job that has no work left. Its copy is still made.
@@ -227,6 +242,8 @@ func (r *Replicator) read(ctx context.Context, op string, id job.ID) (write, err
 		h.Payload, err = r.cfg.Local.Payload(ctx, id)
 	}
 	switch {
+	case errors.Is(err, store.ErrNotFound) && r.updater.isRejected(id):
+		return write{op: opWithdraw, id: id}, nil
 	case errors.Is(err, store.ErrNotFound), err == nil && s.Job.Voided(s.State):
 		return write{op: opDelete, id: id}, nil
 	case errors.Is(err, store.ErrCorrupt), err == nil && !isCopied(s.Job):
@@ -270,6 +287,7 @@ func (r *Replicator) sendOutcomeAlone(ctx context.Context, w write) error {
 func (r *Replicator) sendBatch(ctx context.Context, batch []write) (incomplete []job.ID, err error) {
 	outcomes, confirmed, err := r.send(ctx, &r.updater.writer, batch)
 	for i, outcome := range outcomes[:min(len(outcomes), len(batch))] {
+		r.updater.rejected.Delete(batch[i].id)
 		switch w := batch[i]; {
 		case outcome == outcomeMissing:
 			incomplete = append(incomplete, w.id)
@@ -279,7 +297,7 @@ func (r *Replicator) sendBatch(ctx context.Context, batch []write) (incomplete [
 		case outcome == outcomeForeign:
 			r.lease.overruled.Store(true)
 			r.updater.copied(w.id)
-		case confirmed || w.op == opDelete:
+		case confirmed || w.op == opDelete || w.op == opWithdraw:
 			r.updater.copied(w.id)
 		case w.op == opPut:
 			r.markMissing(w.id, w.keep <= 0)

@@ -128,29 +128,6 @@ func TestPauseOfALoopbackHostStaysOnItsNode(t *testing.T) {
 	})
 }
 
-func TestNodeThatRestartsBehindAPartitionWaitsForThePause(t *testing.T) {
-	run(t, 2, func(_ *testing.T, w *world) {
-		ids := w.submitSome(w.ams[0], delayed)
-		time.Sleep(time.Second)
-		w.ams[1].Kill(nodetest.ProcessDeath)
-		w.setPaused(w.ams[0], client.ScopeRegion, true)
-		time.Sleep(time.Minute)
-		for _, n := range slices.Concat(w.ams[:1], w.iad, w.ord) {
-			w.Net.Cut(n.Machine, w.ams[1].Machine)
-		}
-		w.ams[1].Start()
-		time.Sleep(15 * time.Second)
-		w.setPaused(w.ams[0], client.ScopeRegion, true, "ams-2")
-		for _, n := range slices.Concat(w.ams[:1], w.iad, w.ord) {
-			w.Net.Heal(n.Machine, w.ams[1].Machine)
-		}
-		time.Sleep(time.Minute)
-		w.wantRuns(0)
-		w.setPaused(w.ams[0], client.ScopeRegion, false)
-		w.finish(ids...)
-	})
-}
-
 func TestNodeThatRestartsWithoutItsPeerRunsItsJobsInTheEnd(t *testing.T) {
 	run(t, 2, func(_ *testing.T, w *world) {
 		w.submitSome(w.ams[0], delayed)
@@ -187,33 +164,6 @@ func TestPauseAndLimitNameAStoppedMember(t *testing.T) {
 		if got := fmt.Sprint(pause.MissingNodes, pause.StoppedNodes, limit.StoppedNodes); err != nil || got != "[] [ams-2] [ams-2]" {
 			t.Errorf("got %s, %v", got, err)
 		}
-	})
-}
-
-func TestNodesThatStartTogetherWaitForAMemberWithThePause(t *testing.T) {
-	run(t, 3, func(_ *testing.T, w *world) {
-		w.submitSome(w.ams[0], delayed)
-		time.Sleep(time.Second)
-		for _, n := range w.ams[1:] {
-			n.Kill(nodetest.ProcessDeath)
-		}
-		w.setPaused(w.ams[0], client.ScopeRegion, true)
-		time.Sleep(time.Minute)
-		for _, n := range w.ams[1:] {
-			for _, other := range slices.Concat(w.ams[:1], w.iad, w.ord) {
-				w.Net.Cut(n.Machine, other.Machine)
-			}
-			n.Start()
-		}
-		time.Sleep(20 * time.Second)
-		w.wantRuns(0)
-		for _, n := range w.ams[1:] {
-			for _, other := range slices.Concat(w.ams[:1], w.iad, w.ord) {
-				w.Net.Heal(n.Machine, other.Machine)
-			}
-		}
-		time.Sleep(time.Minute)
-		w.setPaused(w.ams[0], client.ScopeRegion, false)
 	})
 }
 
