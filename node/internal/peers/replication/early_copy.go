@@ -21,7 +21,8 @@ func (r *Replicator) CopyEarly(ctx context.Context, s *job.Snapshot, claim early
 	if !isCopied(s.Job) || arg != nil && in.claimsApart.Load() || ticket.Enter(bulk.Copy) != nil {
 		return nil
 	}
-	c, _, _ := r.beginInsert(context.WithoutCancel(ctx), store.Handed{Job: s.Job, State: s.State}, true, arg)
+	h := store.Handed{Job: s.Job, State: s.State}
+	c, _, _ := r.beginInsert(context.WithoutCancel(ctx), h, true, arg)
 	if ticket.Leave(bulk.Copy); c == nil { // the insert reports why
 		return nil
 	}
@@ -37,7 +38,7 @@ func (r *Replicator) CopyEarly(ctx context.Context, s *job.Snapshot, claim early
 	in.early.Store(id, c)
 	return &earlycopy.Copy{Claimed: claimed, Duplicate: !c.duplicate.IsZero(), Delete: func() {
 		if claimed { // otherwise the job may be the duplicate of one that has the claim
-			r.withdraw(c)
+			r.withdraw(c, h)
 		}
 		in.takeEarly(id).unlock()
 		r.markChanged(id)

@@ -97,15 +97,14 @@ func (r *Replicator) insert(
 			return duplicateOf(r.holder(ctx, c.duplicate))
 		}
 		if demanded && !c.replicated {
-			r.withdraw(c) // the copy may have arrived after all
+			r.withdraw(c, h) // the copy may have arrived after all
 			return store.Inserted{}, r.notReplicated(c.refused)
 		}
 	}
 	got, err = local(d)
 	switch c.done.Wait(); {
 	case err != nil:
-		r.withdraw(c)
-		r.markChanged(j.ID) // the job may be stored after all, and lack a copy
+		r.withdraw(c, h)
 	case got.Holder != nil:
 		r.markChanged(j.ID)
 	case c.replicated:

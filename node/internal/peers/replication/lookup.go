@@ -68,9 +68,9 @@ func copyUnreadable(err error) error {
 
 // holder describes a job outside the local store that has an idempotency key.
 func (r *Replicator) holder(ctx context.Context, id job.ID) (store.Holder, error) {
-	s, err := r.Get(ctx, id)
+	s, err := r.readCopy(ctx, r.scripts.original, id.String())
 	switch {
-	case errors.Is(err, store.ErrNotFound): // it has just expired, so a retry gets the key
+	case errors.Is(err, store.ErrNotFound): // it has just expired or was withdrawn, so a retry gets the key
 		return store.Holder{}, copyUnreadable(nil)
 	case err != nil:
 		return store.Holder{}, err

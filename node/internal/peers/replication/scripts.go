@@ -193,10 +193,7 @@ local function insert(op, id, moves, keep, key, job, state, claim, order)
   local other = jobWith[indexName] -- false if the key is free, and nil if it was not read
   if other and other ~= id then
     local holder = call('HGET', copy(other), 'holder')
-    if holder and (holder ~= me or inInbox(other)) then
-      call('HSET', copy(other), 'repeated', '1')
-      return other
-    end
+    if holder and (holder ~= me or inInbox(other)) then return other end
   end
   if full then return FULL end
   local claimed = claim == '' and OK or claimKey(unpack(cjson.decode(claim)))
@@ -267,10 +264,11 @@ local function update(op, id, moves, keep, key, job, state, payload, order)
   return OK
 end
 
-local function remove(op, id)
+local function remove(op, id, _, _, _, _, state)
   local holder = call('HGET', copy(id), 'holder')
   if holder and (holder ~= me or op ~= 'discard' and inInbox(id)) then return FOREIGN end
   if op == 'withdraw' and call('HEXISTS', copy(id), 'repeated') == 1 then
+    call('HSET', copy(id), 'state', state)
     call('ZREM', held(me), id)
     call('ZADD', inbox(me), 0, id)
   else
@@ -330,6 +328,14 @@ local c = call('HMGET', copy(id), 'holder', 'moves', 'job', 'state')
 if not c[1] or ARGV[4] and now - (renewedAt(c[1]) or 0) < tonumber(ARGV[4]) and not call('ZSCORE', inbox(c[1]), id) then return {} end
 return {{id, c[2] or '', c[3] or '', c[4] or '', ''}}
 `
+
+// originalScript is readScript for a job whose ID a repeat is about to get. It marks the copy for opWithdraw.
+const originalScript = `
+if call('HGET', copy(ARGV[3]), 'finished') == '0' then
+  isFull()
+  call('HSET', copy(ARGV[3]), 'repeated', '1')
+end
+` + readScript
 
 // revokeScript ends the lease of a node, unless it was renewed after the given time, or a peer has vouched for it within the given
 // number of ms. It returns the number of copies that are left to take over, or -1 if the node runs. It forgets a node that has none.
@@ -396,7 +402,7 @@ return 0
 
 // scripts holds the compiled scripts.
 type scripts struct {
-	renew, release, vouch, write, page, countListed, read, revoke, move, clearTaken, ordered, due, pick, cleared script
+	renew, release, vouch, write, page, countListed, read, original, revoke, move, clearTaken, ordered, due, pick, cleared script
 
 	owners, usageVersions, readUsage, writeUsage, staleUsage, replaceUsage, readUsers, writeUsers script
 
@@ -414,6 +420,6 @@ func newScripts() scripts {
 		readUsers: newScript(readUsersScript), writeUsers: newScript(writeUsersScript), ordered: newScript(orderedScript),
 		due: newScript(dueScript), pick: newScript(pickScript), policy: newScript(policyScript), holders: newScript(holdersScript),
 		export: newScript(exportScript), importCopies: newScript(importScript), exported: newScript(exportedScript), left: newScript(leftScript),
-		cleared: newScript(clearedScript),
+		cleared: newScript(clearedScript), original: newScript(originalScript),
 	}
 }

@@ -31,7 +31,7 @@ type updater struct {
 	// rounds counts the rounds of copyChanged that have begun. lastCopied, which sem guards, is the last that succeeded.
 	rounds     atomic.Int64
 	lastCopied int64
-	// rejected holds the IDs of the jobs that were not stored, until their copies are withdrawn.
+	// rejected maps the ID of a job that was not stored to the write that withdraws its copy, until Valkey has replied.
 	rejected sync.Map
 
 	mu      sync.Mutex // guards the fields below
@@ -61,11 +61,13 @@ func (r *Replicator) markChanged(id job.ID) {
 }
 
 // withdraw schedules the removal of the copy of a job that was rejected.
-func (r *Replicator) withdraw(c *newCopy) {
-	if c.op != "" { // else no copy was sent
-		r.updater.rejected.Store(c.id, nil)
-		r.markChanged(c.id)
+func (r *Replicator) withdraw(c *newCopy, h store.Handed) {
+	// Without a stamp, an adoption does not take the copy for that of a job which has left the store.
+	if w, err := r.codec.encode(opSet, h, stamp{}); err == nil && c.op != "" { // a copy without an op was not sent
+		w.op = opWithdraw
+		r.updater.rejected.Store(w.id, w)
 	}
+	r.markChanged(h.Job.ID)
 }
 
 // markMissing records that a job has no copy.
@@ -95,11 +97,6 @@ func (u *updater) copied(id job.ID) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.forget(id)
-}
-
-func (u *updater) isRejected(id job.ID) bool {
-	_, ok := u.rejected.Load(id)
-	return ok
 }
 
 // finished stops counting a job that has no work left. Its copy is still made.
@@ -241,9 +238,9 @@ func (r *Replicator) read(ctx context.Context, op string, id job.ID) (write, err
 	if err == nil && op == opPut && hasPayload(h) {
 		h.Payload, err = r.cfg.Local.Payload(ctx, id)
 	}
-	switch {
-	case errors.Is(err, store.ErrNotFound) && r.updater.isRejected(id):
-		return write{op: opWithdraw, id: id}, nil
+	switch withdrawal, rejected := r.updater.rejected.Load(id); {
+	case errors.Is(err, store.ErrNotFound) && rejected:
+		return withdrawal.(write), nil
 	case errors.Is(err, store.ErrNotFound), err == nil && s.Job.Voided(s.State):
 		return write{op: opDelete, id: id}, nil
 	case errors.Is(err, store.ErrCorrupt), err == nil && !isCopied(s.Job):
