@@ -97,14 +97,15 @@ func (r *Replicator) adoptInbox(ctx context.Context) error {
 func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[string]bool) (err error) {
 	var work, finished []store.Handed
 	var workBytes, finishedBytes int64
-	var stored, gone []job.ID
+	var stored []job.ID
+	var gone []write
 	var absent []jobCopy
 	for _, c := range page {
 		switch s, err := r.cfg.Local.Get(ctx, c.Job.ID); {
 		case err == nil && (s.Job.Moves >= c.Job.Moves || c.pending().doneIn(s)):
 			stored = append(stored, c.Job.ID)
 		case errors.Is(err, store.ErrNotFound) && r.checkpoints.covers(c):
-			gone = append(gone, c.Job.ID)
+			gone = append(gone, r.withdrawal(opDiscard, c.Handed)) // the previous process may have rejected the job
 		default:
 			absent = append(absent, c)
 		}
@@ -140,7 +141,7 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[s
 
 // adoptWork stores and queues jobs with work left. It returns the jobs that the store has not adopted, and adds those to gone that
 // have expired or were handed off.
-func (r *Replicator) adoptWork(ctx context.Context, work []store.Handed, bytes int64, gone []job.ID) (others, _ []job.ID, err error) {
+func (r *Replicator) adoptWork(ctx context.Context, work []store.Handed, bytes int64, gone []write) (others []job.ID, _ []write, err error) {
 	verdicts, err := r.node.Take(ctx, work, bytes)
 	if err != nil {
 		return nil, nil, err
@@ -154,7 +155,7 @@ func (r *Replicator) adoptWork(ctx context.Context, work []store.Handed, bytes i
 		default:
 			others = append(others, id)
 			if _, err := r.cfg.Local.Get(ctx, id); v == store.Held && errors.Is(err, store.ErrNotFound) {
-				gone = append(gone, id)
+				gone = append(gone, write{op: opDiscard, id: id})
 			}
 		}
 	}
@@ -162,14 +163,10 @@ func (r *Replicator) adoptWork(ctx context.Context, work []store.Handed, bytes i
 }
 
 // discard deletes the copies of jobs that have left the store, once no peer is expected to claim them.
-func (r *Replicator) discard(ctx context.Context, ids []job.ID) error {
+func (r *Replicator) discard(ctx context.Context, writes []write) error {
 	v := r.lease.view.Load()
-	if len(ids) == 0 || len(v.renewedAt) > 1 && v.now-v.since < claimWait.Milliseconds() {
+	if len(writes) == 0 || len(v.renewedAt) > 1 && v.now-v.since < claimWait.Milliseconds() {
 		return nil
-	}
-	writes := make([]write, len(ids))
-	for i, id := range ids {
-		writes[i] = write{op: opDiscard, id: id}
 	}
 	return r.exclusively(ctx, func() error { _, err := r.sendUpdates(ctx, writes); return err })
 }

@@ -24,10 +24,7 @@ const (
 	opPut     = "put"     // writes the whole copy
 	opDelete  = "delete"  // deletes a copy that this node holds
 	opDiscard = "discard" // is opDelete, but also for a copy in the inbox
-	// opWithdraw is opDelete for a job that was rejected. If another node has meanwhile reported a repeat as its duplicate, the copy
-	// goes to the inbox instead, so that the job runs.
-	opWithdraw = "withdraw"
-	opCheck    = "check" // reports whether the copy exists
+	opCheck   = "check"   // reports whether the copy exists
 )
 
 // The values of write.keep for a job that has work left.

@@ -78,17 +78,30 @@ func TestRepeatIsNoDuplicateOfAFailedInsert(t *testing.T) {
 
 // Without shared idempotency, no claim makes the repeat wait for the end of the insert.
 func TestRejectedJobRunsIfARepeatWasCalledItsDuplicate(t *testing.T) {
-	w := newWorld(t)
-	s, b := w.job("ada", "k"), w.start("b")
-	_, first, fail := w.beginFailingInsert(s)
-	w.until("the copy has arrived", func() bool { return w.field(first.ID.String(), "holder") != "" })
-	s.WithDurability = "replicated"
-	if got, err := b.Submit(t.Context(), s); err != nil || got.JobID != first.ID.String() {
-		t.Errorf("the repeat gets %+v, %v", got, err)
+	for name, stopsCutOff := range map[string]bool{"running": false, "stops without Valkey": true} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			s, b := w.job("ada", "k"), w.start("b")
+			a, first, fail := w.beginFailingInsert(s)
+			w.until("the copy has arrived", func() bool { return w.field(first.ID.String(), "holder") != "" })
+			s.WithDurability = "replicated"
+			if got, err := b.Submit(t.Context(), s); err != nil || got.JobID != first.ID.String() {
+				t.Errorf("the repeat gets %+v, %v", got, err)
+			}
+			if stopsCutOff {
+				a.cable.cut()
+			}
+			if fail(store.ErrFull); stopsCutOff {
+				b.stop()
+				a.stop()
+				a.cable.mend()
+				a.openStore = nil
+				a.run()
+			}
+			w.awaitWebhooks(1)
+			w.checkSentOnce(1)
+		})
 	}
-	fail(store.ErrFull)
-	w.awaitWebhooks(1)
-	w.checkSentOnce(1)
 }
 
 func TestCrashBeforeTheInsertRunsTheJobOnce(t *testing.T) {

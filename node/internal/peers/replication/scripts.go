@@ -266,8 +266,8 @@ end
 
 local function remove(op, id, _, _, _, _, state)
   local holder = call('HGET', copy(id), 'holder')
-  if holder and (holder ~= me or op ~= 'discard' and inInbox(id)) then return FOREIGN end
-  if op == 'withdraw' and call('HEXISTS', copy(id), 'repeated') == 1 then
+  if holder and (holder ~= me or op == 'delete' and inInbox(id)) then return FOREIGN end
+  if state ~= '' and call('HEXISTS', copy(id), 'repeated') == 1 then
     call('HSET', copy(id), 'state', state)
     call('ZREM', held(me), id)
     call('ZADD', inbox(me), 0, id)
@@ -279,8 +279,7 @@ end
 
 local function check(_, id) return call('EXISTS', copy(id)) == 1 and OK or MISSING end
 
-local ops = {add = insert, claim = insert, set = update, put = update, delete = remove, discard = remove, withdraw = remove, check = check}
-local outcomes = {}
+local ops, outcomes = {add = insert, claim = insert, set = update, put = update, delete = remove, discard = remove, check = check}, {}
 for i = 8, #ARGV, 9 do outcomes[#outcomes + 1] = ops[ARGV[i]](unpack(ARGV, i, i + 8)) end
 if #toHold > 0 then call('ZADD', bequest and inbox(me) or held(me), unpack(toHold)) end
 if #toIndex > 0 then call('MSET', unpack(toIndex)) end
@@ -329,7 +328,7 @@ if not c[1] or ARGV[4] and now - (renewedAt(c[1]) or 0) < tonumber(ARGV[4]) and 
 return {{id, c[2] or '', c[3] or '', c[4] or '', ''}}
 `
 
-// originalScript is readScript for a job whose ID a repeat is about to get. It marks the copy for opWithdraw.
+// originalScript is readScript for a job whose ID a repeat is about to get. It marks the copy for Replicator.withdrawal.
 const originalScript = `
 if call('HGET', copy(ARGV[3]), 'finished') == '0' then
   isFull()

@@ -62,12 +62,21 @@ func (r *Replicator) markChanged(id job.ID) {
 
 // withdraw schedules the removal of the copy of a job that was rejected.
 func (r *Replicator) withdraw(c *newCopy, h store.Handed) {
-	// Without a stamp, an adoption does not take the copy for that of a job which has left the store.
-	if w, err := r.codec.encode(opSet, h, stamp{}); err == nil && c.op != "" { // a copy without an op was not sent
-		w.op = opWithdraw
-		r.updater.rejected.Store(w.id, w)
+	if c.op != "" { // else no copy was sent
+		r.updater.rejected.Store(c.id, r.withdrawal(opDelete, h))
 	}
 	r.markChanged(h.Job.ID)
+}
+
+// withdrawal returns the opDelete or opDiscard for a job that may have been rejected. If another node has reported a repeat as its
+// duplicate, the job must still run. Valkey then puts the copy into the inbox, with a state that no checkpoint covers.
+func (r *Replicator) withdrawal(op string, h store.Handed) write {
+	w := write{op: op, id: h.Job.ID}
+	if !h.State.Phase().Ended() {
+		unstamped, _ := r.codec.encode(opSet, h, stamp{}) // the same state has been encoded before
+		w.state = unstamped.state
+	}
+	return w
 }
 
 // markMissing records that a job has no copy.
@@ -294,7 +303,7 @@ func (r *Replicator) sendBatch(ctx context.Context, batch []write) (incomplete [
 		case outcome == outcomeForeign:
 			r.lease.overruled.Store(true)
 			r.updater.copied(w.id)
-		case confirmed || w.op == opDelete || w.op == opWithdraw:
+		case confirmed || w.op == opDelete:
 			r.updater.copied(w.id)
 		case w.op == opPut:
 			r.markMissing(w.id, w.keep <= 0)
