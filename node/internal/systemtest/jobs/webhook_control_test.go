@@ -197,7 +197,7 @@ func TestInvalidWebhookFiltersAreRejected(t *testing.T) {
 			{"/webhooks/redrive?webhook=none", "", "webhook must be"},
 			{"/webhooks/redrive?webhook=failed", freshTokenBody, "receiver must be one host"},
 			{"/webhooks/redrive?webhook=failed&receiver=*", freshTokenBody, "receiver must be one host"},
-			{"/webhooks/redrive?webhook=failed&receiver=http://a/hook", "", "receiver must be"},
+			{"/webhooks/redrive?webhook=failed&receiver=http://a/hook", "", "receiver selects a whole host"},
 			{"/webhooks/redrive?webhook=failed&receiver=a", `{"headers":{"A":"b"}}`, "headers must be absent"},
 			{"/jobs/cancel?webhook=pending&receiver=*", "", "every pending webhook"},
 			{"/jobs/cancel?webhook=pending&all=true&status=queued", "", "only finished jobs"},
