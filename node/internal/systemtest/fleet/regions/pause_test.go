@@ -128,7 +128,7 @@ func TestPauseOfALoopbackHostStaysOnItsNode(t *testing.T) {
 	})
 }
 
-func TestNodeThatRestartsWithoutItsPeerRunsItsJobsInTheEnd(t *testing.T) {
+func TestNodeThatRestartsDoesNotWaitForAPeerThatIsGone(t *testing.T) {
 	run(t, 2, func(_ *testing.T, w *world) {
 		w.submitSome(w.ams[0], delayed)
 		w.ams[1].Kill(nodetest.ProcessDeath)
@@ -136,23 +136,7 @@ func TestNodeThatRestartsWithoutItsPeerRunsItsJobsInTheEnd(t *testing.T) {
 		w.Net.Cut(w.ams[0].Machine, w.ams[1].Machine)
 		time.Sleep(time.Minute)
 		w.ams[1].Start()
-		w.Until(40*time.Second, "a job has run", func() bool { return len(w.ran()) > 0 })
-	})
-}
-
-func TestPlannedRestartDoesNotWaitForAPeerThatIsGone(t *testing.T) {
-	run(t, 2, func(t *testing.T, w *world) {
-		time.Sleep(time.Second)
-		for _, n := range w.ams {
-			n.Stop()
-		}
-		w.Net.Cut(w.ams[0].Machine, w.ams[1].Machine)
-		w.ams[0].Start()
-		start := time.Now()
-		w.submitSome(w.ams[0])
-		if w.Until(time.Minute, "a job has run", func() bool { return len(w.ran()) > 0 }); time.Since(start) > 15*time.Second {
-			t.Errorf("the first job ran after %v", time.Since(start))
-		}
+		w.Until(15*time.Second, "a job has run", func() bool { return len(w.ran()) > 0 })
 	})
 }
 
