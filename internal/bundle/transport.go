@@ -150,7 +150,7 @@ func (t *Transport) receive(to member, resp *http.Response, calls []*call) error
 	default: // a proxy has responded in the member's place, as it would have to each request
 		body, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 		for _, c := range calls {
-			c.response = newResponse(resp.StatusCode, resp.Header.Clone(), string(body))
+			c.respond(resp.StatusCode, resp.Header.Clone(), string(body))
 		}
 	}
 	return nil
@@ -174,7 +174,7 @@ func receiveFrames(r *bufio.Reader, calls []*call) error {
 		case statusAborted:
 			c.err = errAborted
 		default:
-			c.response = newResponse(status, header, frame.rest)
+			c.respond(status, header, frame.rest)
 		}
 		close(c.done)
 	}
@@ -182,6 +182,6 @@ func receiveFrames(r *bufio.Reader, calls []*call) error {
 	return nil
 }
 
-func newResponse(status int, header http.Header, body string) *http.Response {
-	return &http.Response{StatusCode: status, Header: header, ContentLength: int64(len(body)), Body: io.NopCloser(strings.NewReader(body))}
+func (c *call) respond(status int, header http.Header, body string) {
+	c.response = &http.Response{StatusCode: status, Header: header, ContentLength: int64(len(body)), Body: io.NopCloser(strings.NewReader(body))}
 }

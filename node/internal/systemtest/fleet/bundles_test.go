@@ -123,7 +123,9 @@ func TestBurstFailsOverFromAnOwnerThatHasDied(t *testing.T) {
 	fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
 		user := r.TenantOf(r.Nodes[2])
 		r.Nodes[2].Kill(nodetest.ProcessDeath)
-		for _, c := range atOnce(r, func(i int) *fixture.ViaCall { return r.StartViaRequest(http.MethodPost, "/jobs", jobOf(r, user, i, "")) }) {
+		for _, c := range atOnce(r, func(i int) *fixture.ViaCall {
+			return r.StartViaRequest(http.MethodPost, "/jobs", jobOf(r, user, i, ""))
+		}) {
 			c.Want(t, http.StatusCreated, "job_id")
 		}
 		time.Sleep(time.Minute)
