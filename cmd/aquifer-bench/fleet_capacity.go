@@ -159,8 +159,11 @@ func (r *fleetRig) measureRound(ctx context.Context, row *capacityRow) error {
 		return err
 	}
 	after, err := run(r.Requests)
+	if err != nil {
+		return err
+	}
 	row.rounds = append(row.rounds, after.minus(before).without(row.idle))
-	return err
+	return nil
 }
 
 // cost returns the row's figures, for rounds of n requests.
