@@ -46,7 +46,7 @@ func (f filterFlags) query() (client.Query, error) {
 	q := client.Query{
 		UserID: string(f.User), Status: job.Status(f.Status), Target: string(f.To), Webhook: job.WebhookState(f.Hook),
 		ResponseStatus: string(f.ResponseStatus), Reason: string(f.Reason), KeyPrefix: string(f.KeyPrefix), OrderKey: string(f.OrderKey),
-		Receiver: string(f.Receiver), Scope: viewFlags(f.Scope).scope(false), LeftOut: new([]string),
+		Receiver: string(f.Receiver), Scope: scopeFlags(f.Scope).scope(client.ScopeRegion), LeftOut: new([]string),
 	}
 	switch states := job.WebhookStates(); {
 	case q.Status != "" && q.Status != job.Queued && !q.Status.Ended():

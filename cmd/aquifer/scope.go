@@ -17,15 +17,10 @@ type viewFlags struct {
 
 // scope returns the API's scope, or "" for the JSON of one node.
 func (f viewFlags) scope(asJSON bool) string {
-	switch {
-	case f.Node:
-		return client.ScopeNode
-	case f.Fleet:
-		return client.ScopeFleet
-	case f.Region || !asJSON:
-		return client.ScopeRegion
+	if asJSON {
+		return scopeFlags(f).scope("")
 	}
-	return ""
+	return scopeFlags(f).scope(client.ScopeRegion)
 }
 
 // checkComplete warns of the nodes and regions that a view lacks. With --fleet, that is an error.
