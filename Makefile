@@ -43,13 +43,16 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build docs dist image image-files deps tools compile compile-windows quick test test-subject test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-backlog bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-frameworks e2e-answers e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build generate docs dist image image-files deps tools compile compile-windows quick test test-subject test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-overload bench-sites bench-fleets bench-backlog bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-frameworks e2e-answers e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## Build the commands into ./bin.
 	$(LAZY_GC) go build -o bin/ ./cmd/...
+
+generate: ## Bundle websocket/js into the committed files that the node embeds.
+	.ci/generate-js
 
 # The site's search needs this shim when it is opened from a disk. Without a copy, each page would load it from a CDN.
 SEARCH_SHIM_VERSION := 1.0.4
@@ -191,6 +194,7 @@ ifndef SHORT
 endif
 
 lint-others:
+	.ci/generate-js --check
 	.ci/lint-e2e
 	.ci/client-python lint
 	.ci/client-typescript lint

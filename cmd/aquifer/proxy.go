@@ -149,6 +149,10 @@ func (c *proxyCommand) announce(ctx context.Context, p *process, n *loopback.Nod
 		fmt.Fprintf(p.stdout, "  %s  %s\n", server.url, results[i])
 	}
 	fmt.Fprintf(p.stdout, "Console: %s/console/\n", n.URL)
+	if c.Replay {
+		fmt.Fprintln(p.stdout, "Add this tag before your page's other scripts, with the paths of your own streams and sockets:")
+		fmt.Fprintln(p.stdout, `  <script src="/.aquifer/replay.js" data-paths="/api/chat /ws"></script>`)
+	}
 	if !bound.IP.IsLoopback() {
 		fmt.Fprintln(p.stderr, "Other machines can use the proxy, and need no token.")
 	}

@@ -1,4 +1,4 @@
-"""Checks what users and operators do: stop, reload, use an ordinary application, and roll back."""
+"""Checks what users and operators do: stop, reload, go back, use an ordinary application, and roll back."""
 
 import asyncio
 import difflib
@@ -11,7 +11,8 @@ from cuts import uncut
 from deployment import deployed
 from report import goal, progress
 
-STOP, LEAVE, CLOSE = "void chat.stop()", "void location.assign('/elsewhere')", "closing the tab"
+# A page that is replaced does not enter the back/forward cache.
+STOP, LEAVE, CLOSE = "void chat.stop()", "void location.replace('/elsewhere')", "closing the tab"
 STOPS = [
     ("fetch", "void chat.cancel()"),
     ("use-chat", STOP),
@@ -47,6 +48,19 @@ async def check_reload(browser: Browser) -> bool:
     whole, leftover = answer.text == (await expected).text, answer.end + after.text + after.end
     text = f"useChat in {browser.name} after two reloads: whole {whole}, {chat.runs()} runs, then {leftover!r}"
     return goal(whole and chat.runs() == 1 and not leftover, text)
+
+
+async def check_back(browser: Browser, page: str) -> bool:
+    expected = asyncio.create_task(uncut(browser, page))
+    async with browser.open(page) as chat:
+        await chat.ask()
+        await chat.tab.evaluate("void location.assign('/elsewhere')")
+        await asyncio.sleep(8)
+        await chat.tab.evaluate("void history.back()")
+        await asyncio.sleep(3)
+        answer = await chat.answer()
+    whole = answer == await expected
+    return goal(whole and chat.runs() == 1, f"{page} in {browser.name} after Back: whole {whole}, {chat.runs()} runs")
 
 
 async def shop(browser: Browser, arm: str) -> list[str]:

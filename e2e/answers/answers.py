@@ -6,7 +6,7 @@ from collections.abc import Awaitable
 from contextlib import AsyncExitStack
 from functools import partial
 
-from actions import STOPS, check_ordinary, check_reload, check_rollback, check_stop
+from actions import STOPS, check_back, check_ordinary, check_reload, check_rollback, check_stop
 from chats import Browser
 from chromium import running_chromium
 from cli import absolute, exit_with
@@ -17,7 +17,7 @@ from processes import require_loopback
 from report import progress
 from tabs import chromium_tab, firefox_tab
 
-CHECKS = [*CLIENTS, "stop", "reload", "ordinary", "rollback"]
+CHECKS = [*CLIENTS, "stop", "reload", "back", "ordinary", "rollback"]
 
 
 def arguments() -> argparse.Namespace:
@@ -40,6 +40,8 @@ async def check(args: argparse.Namespace, chromium: Browser, firefox: Browser) -
     checks: list[Awaitable[bool]] = []
     if "reload" in args.only:
         checks += map(check_reload, browsers)
+    if "back" in args.only:
+        checks += [check_back(chromium, page) for page in ("fetch", "use-chat")]
     if "ordinary" in args.only:
         checks += map(check_ordinary, browsers)
     if "rollback" in args.only and args.old:

@@ -23,7 +23,7 @@ PAGES = {
     "event-source": ("starlette", "page=event_source"),
     "fetch": ("starlette", "page=fetch&path=text"),
     "gzip": ("starlette", "page=fetch&path=gzip"),
-    "late-headers": ("starlette", "page=fetch&path=late"),
+    "late-headers": ("starlette", "page=fetch&path=late&listed=/late"),
     "shop": ("starlette", "page=shop"),
 }
 PATIENCE = 90  # seconds until a page hangs

@@ -180,7 +180,7 @@ func (h *handler) sendFrom(w http.ResponseWriter, r *http.Request, resp *relay.R
 
 // decodeFrom returns the decoded body of resp from offset on. ended is set if that body will not grow.
 func decodeFrom(ctx context.Context, resp *relay.Response, offset int64, ended bool, memory *bodymem.Account) (io.Reader, error) {
-	codings := contentcoding.Of(resp.Header)
+	codings := contentcoding.ClientDecodes(resp.Header)
 	decoded, err := contentcoding.NewReader(resp.Reader(ctx), codings)
 	if err != nil {
 		return nil, &statusError{http.StatusBadGateway, "the target's response cannot be decoded: " + err.Error()}

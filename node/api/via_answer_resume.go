@@ -1,12 +1,14 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"maps"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
@@ -19,6 +21,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/socket"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
+
+// maxCancelDelay is how long an answer waits for an absent client in any case, in seconds.
+const maxCancelDelay = 300
 
 // answerFinder is an optional interface of a Cluster.
 type answerFinder interface {
@@ -34,13 +39,37 @@ func (h *handler) answerRoutes() []mux.Route {
 }
 
 func (h *handler) cancelAnswer(w http.ResponseWriter, r *http.Request) int {
-	a, status := h.findAnswer(w, r, "")
-	if a == nil {
-		return status
+	var next string
+	delay, err := queryCount(r, "delay")
+	if delay > 0 {
+		next, err = nextSecret(r)
 	}
-	a.Cancel()
+	if delay > maxCancelDelay {
+		err = fault.New(fault.Invalid, "delay must be at most %d seconds, got %d", maxCancelDelay, delay)
+	}
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	a, status := h.findAnswer(w, r, next)
+	switch {
+	case a == nil:
+		return status
+	case delay > 0:
+		a.CancelAfter(time.Duration(delay) * time.Second)
+	default:
+		a.Cancel()
+	}
 	w.WriteHeader(http.StatusNoContent)
 	return http.StatusNoContent
+}
+
+// nextSecret returns the hash of the secret that replaces that of r.
+func nextSecret(r *http.Request) (string, error) {
+	next := r.URL.Query().Get("next")
+	if !answers.IsHash(next) {
+		return "", fault.New(fault.Invalid, "next must be 32 lowercase hexadecimal digits, got %.64q", next)
+	}
+	return next, nil
 }
 
 func (h *handler) resumeAnswer(w http.ResponseWriter, r *http.Request) int {
@@ -50,22 +79,21 @@ func (h *handler) resumeAnswer(w http.ResponseWriter, r *http.Request) int {
 	defer h.ViaRequests.Leave(ticket)
 	w, r, end := h.watchStanding(w, r, sink.Transfer{MayStand: true})
 	defer end()
-	next := r.URL.Query().Get("next")
-	offset, err := queryCount(r, "offset")
-	if !answers.IsHash(next) {
-		err = fault.New(fault.Invalid, "next must be 32 lowercase hexadecimal digits, got %.64q", next)
-	}
-	if err != nil {
+	next, nextErr := nextSecret(r)
+	offset, offsetErr := queryCount(r, "offset")
+	if err := cmp.Or(nextErr, offsetErr); err != nil {
 		return h.fail(w, r, err)
 	}
 	a, status := h.findAnswer(w, r, next)
 	if a == nil {
 		return status
 	}
-	switch err = h.sendAnswer(w, r, a, offset); {
+	err := h.sendAnswer(w, r, a, offset)
+	switch {
 	case err == nil:
 		return http.StatusOK
 	case errors.Is(err, answers.ErrPending):
+		w.Header().Set(answers.PendingHeader, h.Via.Answers().Node())
 		w.WriteHeader(http.StatusAccepted)
 		return http.StatusAccepted
 	case errors.Is(err, errAnswerBroke):

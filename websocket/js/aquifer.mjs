@@ -37,6 +37,7 @@ const REFUSAL_MS = { login: 0, withoutNode: 10_000, withNode: 30_000 };
 const SUCCESSOR_MS = { limit: 3000, forwarding: 250 };
 const PROBE_TIMEOUT_MS = 5000;
 const SCRIPT_PATH = "/.aquifer/replay.js";
+const SITE_FOLDER = siteFolder();
 const UNLOAD_EVENTS = ["beforeunload", "pagehide"];
 // A longer time between two failures means that the device has slept. Its network then needs a few attempts to return.
 const SLEEP_MS = 45_000;
@@ -53,10 +54,11 @@ const SITE_OPTIONS = { maxBackoffMs: 4000, maxPending: Number.MAX_SAFE_INTEGER, 
 // A page may replace the global class with ResumingWebSocket.
 const NativeWebSocket = globalThis.WebSocket;
 
-// The libraries whose heartbeats would end an absence. The node reads this table too, so it must stay JSON.
+// The libraries whose heartbeats would end an absence. make generate copies this table for the node.
 //
 // "opening" matches a line with the socket's URL and subprotocol, followed by a line for each of its first two messages. Those
-// start with ">" for the page and "<" for the backend. "periodic" means that the page expects pings.
+// start with ">" for the page and "<" for the backend. "periodic" means that the page expects pings, and "mutual" that the backend
+// does too. With "binary", the pings are binary messages, and written in Base64.
 const HEARTBEATS = [
   { "name": "Engine.IO", "opening": "^\\S*[?&]EIO=4\\b", "pingPattern": "^2$", "ping": "2", "pong": "3", "periodic": true },
   {
@@ -72,6 +74,24 @@ const HEARTBEATS = [
     "pingPattern": "^PING$",
     "ping": "PING",
     "pong": "PONG"
+  },
+  // A ping before the response to its handshake would be an error, so the opening has both messages.
+  {
+    "name": "SignalR",
+    "opening": "\\n>\\{\"protocol\":\"json\",.*\\x1e\\n<|\\n<\\{\\}\\x1e\\n>\\{\"protocol\":\"json\",",
+    "pingPattern": "^\\{\"type\":6\\}\\x1e$",
+    "ping": "{\"type\":6}\x1e",
+    "periodic": true,
+    "mutual": true
+  },
+  {
+    "name": "SignalR with MessagePack, and Blazor",
+    "opening": "\\n>\\{\"protocol\":\"(messagepack|blazorpack)\",.*\\x1e\\n<",
+    "pingPattern": "^ApEG$",
+    "ping": "ApEG",
+    "periodic": true,
+    "mutual": true,
+    "binary": true
   }
 ];
 const OPENING = { messages: 2, characters: 100 };
@@ -1040,7 +1060,7 @@ export class ResumingWebSocket extends SocketBase {
    */
   #queueOpen(history, protocol) {
     this.#history = null;
-    this.#standIn = new StandIn(`${this.#url.search} ${protocol}`, (text) => this.#dispatchMessage("message", text));
+    this.#standIn = new StandIn(`${this.#url.search} ${protocol}`, (content) => this.#dispatchMessage("message", content));
     queueTask(() => {
       if (this.#readyState !== this.CONNECTING) return;
       this.#readyState = this.OPEN;
@@ -1226,7 +1246,7 @@ class StandIn {
 
   /**
    * @param {string} handshake The first line of the opening.
-   * @param {(text: string) => void} deliver Dispatches a message at once, and so before a timeout of the library that is due too.
+   * @param {(content: string | Uint8Array) => void} deliver Dispatches a message at once, and so before a timeout of the library that is due too.
    */
   constructor(handshake, deliver) {
     this.#opening = handshake;
@@ -1254,7 +1274,7 @@ class StandIn {
 
   reconnected() {
     // A ping from the replay may still need its pong.
-    if (this.#reconnecting && this.#library && (this.#library.periodic || this.#pongsOwed > 0)) this.#deliver(this.#library.ping);
+    if (this.#reconnecting && this.#library && (this.#library.periodic || this.#pongsOwed > 0)) this.#deliverPing(this.#library);
     this.#reconnecting = false;
     this.#pingAt = Date.now();
   }
@@ -1266,6 +1286,7 @@ class StandIn {
    */
   absorbsReceived(data) {
     this.#extendOpening("<", data);
+    if (this.#library?.binary && typeof data !== "string" && data.length < OPENING.characters) data = btoa(String.fromCharCode(...data));
     if (!this.#library || typeof data !== "string") return false;
     if (data === this.#library.pong && this.#latePongs > 0) {
       this.#latePongs--;
@@ -1331,8 +1352,13 @@ class StandIn {
       this.#pingAt = now;
       this.#pingWasReal = false;
     }
-    if (wait <= 0) this.#deliver(this.#library.ping);
+    if (wait <= 0) this.#deliverPing(this.#library);
   };
+
+  /** @param {(typeof HEARTBEATS)[number]} library */
+  #deliverPing({ ping, binary }) {
+    this.#deliver(binary ? rawMessage({ $binary: ping }) : ping);
+  }
 
   /**
    * @param {">" | "<"} direction
@@ -1403,7 +1429,7 @@ async function findRefusal(url) {
   if (fromNode) return { reason: "the node is reachable, but the handshake fails", patience: REFUSAL_MS.withNode };
   // Without TLS, a page or a redirect may be a captive portal's, which sends the same for every path.
   if (status < 400 && url.protocol === "http:") {
-    const other = await probe("GET", new URL(SCRIPT_PATH, url));
+    const other = await probe("GET", new URL(url.origin + SITE_FOLDER + SCRIPT_PATH));
     if (!other?.fromNode && other?.status !== 404) return undefined;
   }
   const needsLogin = status === 401 || status === 403 || (status >= 300 && status < 400);
@@ -1438,6 +1464,13 @@ async function probe(method, url) {
  */
 function withParameters({ href }, parameters) {
   return `${href}${href.includes("?") ? "&" : "?"}aqueduct_${parameters.join("&aqueduct_")}`;
+}
+
+/** Returns the path under which a front door serves the site, such as "/app", if the script's own URL shows one. */
+function siteFolder() {
+  const { src = "" } = Object(globalThis.document?.currentScript);
+  const { origin, pathname } = new URL(src || "about:blank");
+  return origin === globalThis.location?.origin && pathname.endsWith(SCRIPT_PATH) ? pathname.slice(0, -SCRIPT_PATH.length) : "";
 }
 
 /** @param {Closure} closure */
@@ -1650,4 +1683,5 @@ function randomUuid() {
 
 // These are for the other files of this folder, and may change in any release.
 export { eventHandler, MIN_ATTEMPTS, queueTask, randomId, SLEEP_MS, setEventHandler, WAKE_EVENTS, withParameters };
-export { closeEvent, HAS_FALLBACK, NativeWebSocket, NoSessionError, protocolList, SocketBase, StandIn, SUBPROTOCOL, siteUrl, UNSENT };
+export { closeEvent, HAS_FALLBACK, HEARTBEATS, NativeWebSocket, NoSessionError, protocolList, SITE_FOLDER };
+export { SocketBase, StandIn, SUBPROTOCOL, siteUrl, UNSENT };

@@ -4,6 +4,7 @@ import { eventHandler, queueTask, setEventHandler } from "./aquifer.mjs";
 import { EventParser } from "./event-parser.mjs";
 import { absoluteUrl, mayMarkUrl } from "./marking.mjs";
 import { replayFetch } from "./replay-fetch.mjs";
+import { reportUnlisted } from "./tag-paths.mjs";
 
 const NativeEventSource = globalThis.EventSource;
 const RECONNECT_MS = { initial: 3000, max: 2 ** 31 - 1 };
@@ -45,6 +46,7 @@ export class ReplayEventSource extends SourceEventTarget {
       throw new DOMException(`url must be a valid URL, got ${url}`, "SyntaxError");
     }
     if (NativeEventSource && !mayMarkUrl(new URL(this.#state.url))) {
+      reportUnlisted("stream", new URL(this.#state.url));
       // biome-ignore lint/correctness/noConstructorReturn: only this gives a subclass a native instance
       return /** @type {never} */ (Reflect.construct(NativeEventSource, [url, init], new.target));
     }

@@ -20,7 +20,7 @@ class Call {
     this.query = Object.fromEntries(this.url.searchParams);
     this.id = this.query.aqueduct_stream ?? this.url.pathname.split("/")[3];
     this.secret = this.init.headers?.["x-aqueduct-stream-secret"];
-    this.kind = this.secret ? (this.query.next ? "resume" : "cancel") : "request";
+    this.kind = this.secret ? (this.url.pathname.endsWith("/cancel") ? "cancel" : "resume") : "request";
     this.promise = new Promise((resolve, reject) => Object.assign(this, { resolve, reject }));
     this.init.signal?.addEventListener("abort", () => this.fail(this.init.signal.reason));
   }
@@ -66,14 +66,17 @@ export function openPage(t) {
     location: new URL("https://site/"),
     navigator: { onLine: true },
     sessionStorage: { getItem: (key) => f.stored.get(key), setItem: (key, value) => f.stored.set(key, value), removeItem: (key) => f.stored.delete(key) },
-    addEventListener: (type, listener) => listeners.push({ type, listener }),
+    addEventListener: (type, listener, options) => listeners.push({ type, listener, once: options?.once }),
     removeEventListener: (type, listener) => {
       listeners = listeners.filter((other) => other.type !== type || other.listener !== listener);
     },
   };
   for (const [name, value] of Object.entries(globals)) Object.defineProperty(globalThis, name, { value, configurable: true });
   f.dispatch = (type, fields) => {
-    for (const { listener } of listeners.filter((other) => other.type === type)) listener({ type, ...fields });
+    for (const { listener, once } of listeners.filter((other) => other.type === type)) {
+      if (once) globals.removeEventListener(type, listener);
+      listener({ type, ...fields });
+    }
   };
   f.fetch = (args) => {
     const call = Object.assign(new Call(args), { at: f.now });

@@ -105,3 +105,25 @@ test("a chat's messages are no heartbeats", async (t) => {
   f.wait(10_000);
   assert.deepEqual([await f.connect(event(2, '{"$text":"PING"}'), event(3, "2")), f.socket.sent.length], [["PING", "2"], 4]);
 });
+
+for (const [protocol, response, ping] of [
+  ["json", { $text: "{}\x1e" }, '{"type":6}\x1e'],
+  ["blazorpack", { $binary: btoa("{}\x1e") }, "\x02\x91\x06"],
+]) {
+  test(`SignalR with ${protocol} gets pings through a cut, but none before its handshake has ended`, async (t) => {
+    const f = start(t);
+    f.ws.binaryType = "arraybuffer";
+    await f.connect();
+    f.ws.send(`{"protocol":"${protocol}","version":1}\x1e`);
+    f.confirm();
+    f.wait(7000);
+    assert.deepEqual(await f.events(), []);
+    f.receive(event(1, JSON.stringify(response)));
+    await f.events();
+    for (let i = 0; i < 6; i++) {
+      f.wait(15_000);
+      const received = (await f.events()).map((data) => (typeof data === "string" ? data : String.fromCharCode(...new Uint8Array(data))));
+      assert.deepEqual([...new Set(received)], [ping]);
+    }
+  });
+}

@@ -1,5 +1,7 @@
 // Decides which requests get the ID that lets a node keep their responses.
 
+import { isCovered, isExcluded, isListed, reportUnlisted } from "./tag-paths.mjs";
+
 const STREAM_TYPES = /event-stream|ndjson|jsonl|json-seq|stream\+json/i;
 const TEXT_TYPES = /json|text\/plain|urlencoded/i;
 // Names of parameters and headers, such as X-Amz-Signature and Azure's sig.
@@ -10,25 +12,22 @@ const REQUEST_OPTIONS = ["cache", "credentials", "headers", "integrity", "keepal
 const WITHOUT_NODE_MS = 60_000;
 const MAX_EXEMPTIONS = 1000;
 
-/** @type {string[]} The script's data-exclude. */
-export const excludedPaths = [];
 /** @type {Map<string, number>} Until when a URL gets no mark. One without a query covers all queries. */
 const exemptions = new Map();
-
-/** @param {string} pathname */
-export function isExcluded(pathname) {
-  return excludedPaths.some((path) => `${pathname}/`.startsWith(path.replace(/\/?$/, "/")));
-}
 
 /** @param {string | URL} address */
 export function absoluteUrl(address) {
   return new URL(address, globalThis.document?.baseURI ?? globalThis.location?.href);
 }
 
-/** @param {URL} url */
-export function mayMarkUrl(url) {
+/**
+ * @param {URL} url
+ * @param {boolean} [named] The request has a replayName, which needs no entry in data-paths.
+ */
+export function mayMarkUrl(url, named = false) {
   const foreign = globalThis.location && url.origin !== (globalThis.origin ?? location.origin); // they differ in a sandboxed frame
-  if (foreign || !/^https?:$/.test(url.protocol) || url.username || isExcluded(url.pathname)) return false;
+  if (foreign || !/^https?:$/.test(url.protocol) || url.username) return false;
+  if (named ? isExcluded(url.pathname) : !isCovered(url.pathname)) return false;
   if ([url.href, url.origin + url.pathname].some((key) => (exemptions.get(key) ?? 0) > Date.now())) return false;
   // The module may have marked it already, in a page that has the script too.
   return ![...url.searchParams.keys()].some((name) => name === "aqueduct_stream" || SIGNATURE_NAME.test(name));
@@ -37,28 +36,33 @@ export function mayMarkUrl(url) {
 /**
  * Merges the arguments of fetch if the request should be marked. Otherwise it returns undefined, and has consumed nothing.
  *
+ * A request is ordinary if nothing shows that it is a chat: it may as well save a form, and so must fail as promptly as without a mark.
+ *
  * @param {Request | string | URL} input
  * @param {RequestInit & { replayName?: string }} [init]
- * @returns {{ url: URL, options: RequestInit, body?: Request } | undefined} body holds the body of a Request.
+ * @returns {{ url: URL, options: RequestInit, ordinary: boolean, body?: Request } | undefined} body holds the body of a Request.
  */
 export function requestToMark(input, init) {
+  // A service worker may keep it for later, and recognizes it by its URL.
+  if (globalThis.navigator?.onLine === false) return undefined;
   try {
     // Unlike instanceof, the tag also identifies a Request of another frame.
     const request = Object.prototype.toString.call(input) === "[object Request]" ? /** @type {Request} */ (input) : undefined;
     const url = absoluteUrl(request?.url ?? String(input));
     url.hash = "";
-    if (!mayMarkUrl(url)) return undefined;
+    if (!mayMarkUrl(url, Boolean(init?.replayName))) return undefined;
     const options = mergeOptions(request, init ?? {});
     if (!mayMarkOptions(options)) return undefined;
     const headers = new Headers(options.headers);
     const method = options.method?.toUpperCase() ?? "GET";
     const wantsStream = Boolean(init?.replayName) || STREAM_TYPES.test(headers.get("accept") ?? "");
     if (isSigned(headers) || !(method === "POST" || (method === "GET" && wantsStream))) return undefined;
-    if (!request || method === "GET" || request.body === null || (options.body ?? null) !== null) return { url, options };
+    const ordinary = !wantsStream && !isListed(url.pathname);
+    if (!request || method === "GET" || request.body === null || (options.body ?? null) !== null) return { url, options, ordinary };
     // The body of a Request reaches another URL only as a copy, which an upload may be too large for.
     if (!wantsStream && !TEXT_TYPES.test(headers.get("content-type") ?? "")) return undefined;
     const body = new Request(request, { method, mode: "no-cors" }); // this mode throws for a streamed body
-    return { url, options: { ...options, headers }, body };
+    return { url, options: { ...options, headers }, ordinary, body };
   } catch {
     return undefined; // the native fetch reports invalid arguments
   }
@@ -75,13 +79,15 @@ export function noteMissingEcho({ origin, pathname }, { status, redirected }) {
 }
 
 /**
- * Stops marking a URL that the browser may have cached. A POST evicts that copy only if it has the same URL.
+ * Inspects the response to a request without a mark. If the browser may have cached it, its URL is no longer marked, because a POST
+ * evicts that copy only if it has the same URL.
  *
  * @param {Response} response
  */
-export function noteCacheable(response) {
+export function noteUnmarked(response) {
   if (!globalThis.location || response.type !== "basic" || !response.ok) return response;
   const { headers, url } = response;
+  if (url && STREAM_TYPES.test(headers.get("content-type") ?? "")) reportUnlisted("stream", new URL(url));
   const control = headers.get("cache-control") ?? "";
   const hasLifetime = /max-age/i.test(control) || headers.has("expires") || headers.has("last-modified");
   if (hasLifetime && !/no-cache|no-store|max-age=0/i.test(control)) exempt(url, Number.POSITIVE_INFINITY);

@@ -18,7 +18,7 @@ const BODY_METHODS = ["arrayBuffer", "blob", "bytes", "formData", "json", "text"
  */
 export function pageResponse(reader, { response, kept }, url, init) {
   const headers = new Headers([...response.headers].filter(([name]) => !name.startsWith(STREAM_HEADER)));
-  const fields = { headers, url: response.url.replace(/[?&]aqueduct_stream=[0-9a-f]{32}$/, "") };
+  const fields = { headers, url: response.url.replace(/[?&]aqueduct_stream=[0-9a-f]{32}&?$/, "") };
   if (!kept) return withFields(response, fields);
 
   let { status, statusText, redirected, type } = response;

@@ -1,7 +1,7 @@
 // A fetch whose responses survive a lost network, for a site whose route has replay.
 
 import { withParameters } from "./aquifer.mjs";
-import { noteCacheable, noteMissingEcho, requestToMark } from "./marking.mjs";
+import { noteMissingEcho, noteUnmarked, requestToMark } from "./marking.mjs";
 import { pageResponse } from "./page-response.mjs";
 import { ResumingReader } from "./resuming-reader.mjs";
 import { loadState, nativeFetch, StreamHandle } from "./stream-handle.mjs";
@@ -21,14 +21,15 @@ import { loadState, nativeFetch, StreamHandle } from "./stream-handle.mjs";
  */
 export async function replayFetch(...args) {
   const request = requestToMark(...args);
-  if (!request) return noteCacheable(await nativeFetch(...args));
-  const { url, options, body } = request;
+  if (!request) return noteUnmarked(await nativeFetch(...args));
+  const { url, options, ordinary, body } = request;
   if (body) options.body = (await body.blob()).slice(); // a slice adds no Content-Type
   options.signal?.throwIfAborted();
 
   const handle = StreamHandle.create(url, options, args[1]?.replayName);
-  const reader = new ResumingReader(handle, options.signal);
-  const marked = withParameters(url, [`stream=${handle.state.id}`]);
+  const reader = new ResumingReader(handle, options.signal, ordinary);
+  // A node of v0.10.0 would pass a second parameter on to the backend.
+  const marked = withParameters(url, [`stream=${handle.state.id}${ordinary ? "&" : ""}`]);
   const opened = await reader.open((signal) => nativeFetch(marked, { ...options, signal }));
   if (!handle.isEchoedBy(opened.response)) noteMissingEcho(url, opened.response);
   return pageResponse(reader, opened, url.href, options);

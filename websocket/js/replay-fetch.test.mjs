@@ -89,7 +89,7 @@ test("a response that is not kept stays native, and can be aborted", async (t) =
 
 test("a path without a node gets no mark for a minute", async (t) => {
   const f = openPage(t);
-  for (const [status, pause] of [[502, 0], [200, 0], [200, 60_000], [200, 0]]) {
+  for (const [status, pause] of [[503, 0], [200, 0], [200, 60_000], [200, 0]]) {
     f.on.request = (call) => call.respond(status);
     await replayFetch("/elsewhere?a=1", POST);
     await f.pass(pause);
@@ -192,11 +192,11 @@ test("a check that the connection's failure interrupts may spend a secret", asyn
   assert.equal(f.result, "é");
 });
 
-test("a front proxy's timeout reaches the page, and cancels the request", async (t) => {
+test("a front proxy's rejection reaches the page, and cancels the request", async (t) => {
   const f = await post(t);
-  f.first.respond(504).write("timeout").end();
+  f.first.respond(503).write("busy").end();
   await f.assertClean();
-  assert.deepEqual([f.result, f.cancel.length], ["timeout", 1]);
+  assert.deepEqual([f.result, f.cancel.length], ["busy", 1]);
 });
 
 test("a service worker's offline response counts as a network error", async (t) => {
@@ -265,7 +265,7 @@ test("a page that has slept for an hour still makes a few attempts", async (t) =
 });
 
 test("a request that begins offline fails at once", async (t) => {
-  for (const [onLine, delay] of [[true, 100], [false, 1000]]) {
+  for (const [onLine, delay, cancels] of [[true, 100, 1], [false, 1000, 0]]) {
     const f = openPage(t);
     navigator.onLine = onLine;
     f.on.resume = unreachable;
@@ -274,7 +274,7 @@ test("a request that begins offline fails at once", async (t) => {
     f.request[0].fail();
     await f.assertClean();
     await rejected;
-    assert.deepEqual(f.cancel, []);
+    assert.equal(f.cancel.length, cancels);
   }
 });
 
@@ -316,8 +316,9 @@ test("a reader with its own buffer gets the bytes that precede a failure", async
   await assert.rejects(reader.read(new Uint8Array(8)), TypeError);
 });
 
-test("leaving the page cancels a request, unless it has a name or may finish in the back/forward cache", async (t) => {
-  for (const [start, init, persisted, cancels] of [[streaming, {}, true, 2], [post, {}, false, 2], [post, {}, true, 0], [streaming, { replayName: "a" }, false, 0]]) {
+test("leaving the page cancels a request, unless it has a name", async (t) => {
+  const named = { replayName: "a" };
+  for (const [start, init, persisted, cancels] of [[streaming, {}, false, 2], [post, {}, false, 2], [streaming, named, true, 0], [streaming, named, false, 0]]) {
     const f = await start(t, init);
     f.dispatch("pagehide", { persisted });
     assert.equal(f.cancel.filter((call) => call.init.keepalive).length, cancels);

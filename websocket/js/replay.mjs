@@ -1,13 +1,11 @@
-// Replaces a page's WebSocket, fetch and EventSource. The node joins this file with its imports, and serves them as /.aquifer/replay.js.
+// Replaces a page's WebSocket, fetch and EventSource. A node serves this file, bundled with its imports, as /.aquifer/replay.js.
 
 import { closeEvent, HAS_FALLBACK, NativeWebSocket, NoSessionError, protocolList, ResumingWebSocket } from "./aquifer.mjs";
 import { SocketBase, SUBPROTOCOL, siteUrl, UNSENT } from "./aquifer.mjs";
 import { ReplayEventSource } from "./event-source.mjs";
-import { excludedPaths, isExcluded } from "./marking.mjs";
 import { replayFetch, resumeAnswer } from "./replay-fetch.mjs";
 import { EventCarrier, guardOfflineListener } from "./socket-io.mjs";
-
-excludedPaths.push(...(globalThis.document?.currentScript?.dataset?.exclude?.match(/[^\s,]+/g) ?? []));
+import { isCovered, readPaths, reportUnlisted } from "./tag-paths.mjs";
 
 // Socket.IO 2, Phoenix and MQTT keep or cancel their messages while their socket is closed. Replay would hide the absence from them.
 const NEEDS_PLAIN_SOCKET = /[?&](EIO=3|vsn=[12]\.0\.0)\b| mqtt/;
@@ -90,16 +88,16 @@ class PageSocket extends SocketBase {
  * @param {URL} url
  * @param {string[]} protocols
  */
-function wantsReplay({ host, pathname, search }, protocols) {
-  if (NEEDS_PLAIN_SOCKET.test([search, ...protocols].join(" "))) return false;
-  return host === location.host && !isExcluded(pathname) && !protocols.includes(SUBPROTOCOL); // the page may use the module too
+function wantsReplay(url, protocols) {
+  if (NEEDS_PLAIN_SOCKET.test([url.search, ...protocols].join(" "))) return false;
+  if (protocols.includes(SUBPROTOCOL)) return false; // the page uses the module too
+  reportUnlisted("socket", url);
+  return url.host === location.host && isCovered(url.pathname);
 }
 
 // A page may have the tag twice.
 if (!("ResumingWebSocket" in globalThis)) {
-  for (const path of excludedPaths) {
-    if (!/^\/[^*?]*$/.test(path)) console.error(`Aquifer: data-exclude must list paths such as /live, without patterns, got ${path}`);
-  }
+  readPaths(globalThis.document?.currentScript?.dataset ?? {});
   // Wrappers copy the own properties of the class and of its prototype.
   const members = { ...Object.getOwnPropertyDescriptors(SocketBase.prototype), ...Object.getOwnPropertyDescriptors(PageSocket.prototype) };
   Object.defineProperties(PageSocket.prototype, members);

@@ -10,12 +10,13 @@ import { ABNORMAL, event, failed, loss, start } from "./fake-site.mjs";
 const script = readFileSync(process.env.REPLAY_SCRIPT, "utf8");
 
 // load runs the script twice in a page of https://site, and then code that returns a socket.
-function load(t, code, exclude) {
+function load(t, code, dataset = {}, src = undefined) {
   const events = new EventTarget();
   const page = {
     location: new URL("https://site/"),
-    document: { currentScript: { dataset: { exclude } } },
-    console: { warn() {}, error() {} },
+    document: { currentScript: { dataset, src } },
+    logged: [],
+    console: { warn() {}, error() {}, info: (line) => page.logged.push(line) },
     addEventListener: events.addEventListener.bind(events),
     fetched: [],
     fetch: (url) => new Promise(() => page.fetched.push(url.replace(/\w{32}/, "ID"))),
@@ -42,7 +43,7 @@ test("only the page's own host gets replay, without the excluded paths", (t) => 
     ['"wss://site:3036/"', false],
     ['"/websocket", "aqueduct.v1"', false],
   ]) {
-    const f = load(t, `new (class extends WebSocket {})(${args})`, "/live, /hmr/");
+    const f = load(t, `new (class extends WebSocket {})(${args})`, { exclude: "/live, /hmr/" });
     assert.deepEqual([args, f.socket.url.includes("aqueduct_"), f.ws instanceof f.page.WebSocket], [args, replay, true]);
   }
 });
@@ -52,9 +53,33 @@ test("the script marks a fetch and an EventSource once, without the excluded pat
     for (const url of ["/chat", "/live/chat"]) fetch(url, { method: "POST" });
     new EventSource("/feed");
     new WebSocket("/chat")`;
-  const { page } = load(t, code, "/live");
-  assert.deepEqual(page.fetched, ["https://site/chat?aqueduct_stream=ID", "/live/chat", "https://site/feed?aqueduct_stream=ID"]);
+  const { page } = load(t, code, { exclude: "/live" });
+  assert.deepEqual(page.fetched, ["https://site/chat?aqueduct_stream=ID&", "/live/chat", "https://site/feed?aqueduct_stream=ID"]);
   assert.deepEqual([page.EventSource.name, typeof page.resumeAnswer], ["EventSource", "function"]);
+});
+
+test("data-paths leaves other sockets plain, and the console names each once", (t) => {
+  const code = `for (const url of ["/ws/1", "/hub?id=1", "/hub?id=2", "/hmr", "wss://other/hub"]) new WebSocket(url); new WebSocket("/ws/admin")`;
+  const f = load(t, code, { paths: "/ws", exclude: "/hmr /ws/admin" });
+  assert.deepEqual(f.sockets.map(({ url }) => url.includes("aqueduct_")), [true, false, false, false, false, false]);
+  assert.deepEqual(f.page.logged.map((line) => line.split(" has ")[0]), ["Aquifer: the socket at /hub"]);
+});
+
+test("a Stop goes to the folder of a script from the page's own origin", (t) => {
+  const code = `
+    const stop = new AbortController();
+    fetch("/app/chat", { method: "POST", signal: stop.signal }).catch(() => {});
+    stop.abort();
+    new WebSocket("/chat")`;
+  for (const [src, folder] of [
+    ["https://site/app/.aquifer/replay.js?v=2", "/app"],
+    ["https://site/.aquifer/replay.js", ""],
+    ["https://cdn/app/.aquifer/replay.js", ""],
+    ["https://site/static/replay.js", ""],
+    ["", ""],
+  ]) {
+    assert.equal(load(t, code, {}, src).page.fetched[1], `https://site${folder}/.aquifer/streams/ID/cancel`);
+  }
 });
 
 test("a wrapper can copy the constants and the handlers", (t) => {
@@ -104,6 +129,10 @@ test("only Engine.IO misses the event offline, and only while it has replay", as
     const engines = [() => calls.push("engine")], stores = [() => calls.push("app")], e = { onClose: engines[0] };
     addEventListener("offline", () => { engines.forEach((listener) => listener()); }, false);
     addEventListener("offline", (function(){engines.forEach((function(t){return t()}))}), !1);
+    addEventListener("offline", () => {
+      String("closing %d connection(s) because the network was lost", engines.length);
+      engines.forEach((listener) => listener());
+    }, false);
     addEventListener("offline", function(){e.onClose("transport close")}, !1);
     addEventListener("offline", () => calls.push("app"), false);
     globalThis.addEventListener("offline", () => { stores.forEach((listener) => listener()); }, false);
@@ -115,7 +144,7 @@ test("only Engine.IO misses the event offline, and only while it has replay", as
   f.drop(1000);
   await f.events();
   f.dispatch("offline");
-  assert.equal(f.page.calls.join(), "engine,engine,engine,app,app");
+  assert.equal(f.page.calls.join(), "engine,engine,engine,engine,app,app");
 });
 
 const CARRIED = ['42["offline"]', '42/admin,["offline"]'];

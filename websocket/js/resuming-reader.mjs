@@ -2,13 +2,15 @@
 
 import { WAKE_EVENTS } from "./aquifer.mjs";
 import { ResumePolicy } from "./resume-policy.mjs";
-import { GATEWAY_ERROR, STREAM_HEADER } from "./stream-handle.mjs";
+import { CONFIRMING, GATEWAY_ERROR, STREAM_HEADER } from "./stream-handle.mjs";
 
 // A request that fails this soon has probably not left the device.
 const OFFLINE_FAILURE_MS = 300;
 // A page that wakes up leaves a shorter wait alone, because its connection has just worked.
 const MIN_WAIT_MS = 1000;
 const STREAM_WAKE_EVENTS = [...WAKE_EVENTS, "resume"];
+// A front door sends these when it has lost its connection to the node, or has waited too long. 524 is Cloudflare's timeout.
+const FRONT_DOOR_GAVE_UP = [502, 504, 524];
 
 /** @typedef {{ response?: Response, chunk?: Uint8Array, error?: unknown }} Progress It is empty at the end of the body. */
 
@@ -27,13 +29,22 @@ export class ResumingReader {
   #offset = 0;
   #padding = 0; // bytes that precede the body on this connection
   #sentRequest = false;
-  #beganOffline = false;
+  #ordinary;
+  #confirmed = false; // a node has had the request
+  #failedAtOnce = false;
+  /** @type {Response | undefined} The page gets it unless a resume succeeds. */
+  #frontDoorError;
+  #needsResume = false; // the node cancels the request without one
+  /** @type {Promise<void> | undefined} Ends when the page leaves the back/forward cache. */
+  #cached;
 
   /**
    * @param {import("./stream-handle.mjs").StreamHandle} handle
    * @param {AbortSignal | null} [signal]
+   * @param {boolean} [ordinary] See requestToMark.
    */
-  constructor(handle, signal) {
+  constructor(handle, signal, ordinary = false) {
+    this.#ordinary = ordinary;
     this.#handle = handle;
     this.#signal = signal;
     // A node serves one connection for each response, so two readers would cut each other off.
@@ -56,6 +67,7 @@ export class ResumingReader {
     this.#handle.update({ needsCookies: false });
     if (kept) {
       this.#useBody(response);
+      if (this.#needsResume) this.#connection.abort(connectionLost());
     } else {
       this.#detach();
       this.#handle.forget();
@@ -97,11 +109,23 @@ export class ResumingReader {
 
   #onAbort = () => this.cancel(this.#signal?.reason);
 
-  // The reader stays, and reports the failure if the page returns from the back/forward cache. A browser lets such a page's requests
-  // finish, so one without a response, which may be saving a form, is left alone.
+  // A browser lets the requests of a page in the back/forward cache finish, so one that may be saving a form is left alone.
   #onPageHide = (/** @type {{ persisted: boolean }} */ { persisted }) => {
-    if (!this.#handle.name && (this.#body || !persisted)) this.#handle.cancelOnce();
+    if (this.#handle.name) return;
+    if (!persisted) this.#handle.cancelOnce();
+    else if (!this.#cached && (this.#body || !this.#ordinary)) this.#pause();
   };
+
+  // Closing the connection makes the reader resume when the page returns. A request without a response keeps its connection, because
+  // the node would drop it from its queue.
+  #pause() {
+    this.#needsResume = true;
+    this.#cached = new Promise((resolve) => addEventListener("pageshow", resolve, { once: true })).then(() => {
+      this.#cached = undefined;
+    });
+    this.#handle.cancelUnlessResumed();
+    if (this.#body) this.#connection.abort(connectionLost());
+  }
 
   // Firefox may interrupt one listener when it closes a tab. A repeated cancellation is harmless.
   #pageHideListeners = [this.#onPageHide, this.#onPageHide.bind(this)];
@@ -127,14 +151,16 @@ export class ResumingReader {
   async #request(send) {
     const start = Date.now();
     this.#sentRequest = true;
-    this.#beganOffline = globalThis.navigator?.onLine === false;
     try {
       const response = await send(eitherSignal(this.#connection, this.#signal));
-      this.#beganOffline = false;
+      this.#handle.dropEarlierRun(response);
+      if (FRONT_DOOR_GAVE_UP.includes(response.status) && !this.#handle.isEchoedBy(response) && !response.redirected) {
+        this.#frontDoorError = response;
+      }
       const repeatedByBrowser = response.headers.has(`${STREAM_HEADER}-repeat`) && this.#handle.noteNode(response);
-      return repeatedByBrowser ? { error: connectionLost() } : { response };
+      return repeatedByBrowser || this.#frontDoorError ? { error: connectionLost() } : { response };
     } catch (error) {
-      this.#beganOffline ||= Date.now() - start < OFFLINE_FAILURE_MS;
+      this.#failedAtOnce = Date.now() - start < OFFLINE_FAILURE_MS;
       return { error };
     }
   }
@@ -167,10 +193,11 @@ export class ResumingReader {
    * @returns {Promise<Progress>}
    */
   async #await(pending) {
-    const policy = new ResumePolicy();
+    const policy = new ResumePolicy(this.#ordinary && !this.#body);
     /** @type {number | undefined} */
     let delay = policy.nextSilence();
     let failure;
+    let reachable = true;
     while (delay !== undefined) {
       /** @type {Progress & { status?: number }} */
       const outcome = (await this.#race([pending], delay)) ?? (await this.#resume(pending, policy.timeout));
@@ -181,22 +208,27 @@ export class ResumingReader {
         delay = policy.connectionFailed();
       } else if (!("status" in outcome) || (response && !this.#body)) {
         return outcome;
+      } else if (this.#frontDoorError && !this.#confirmed) {
+        break;
       } else if (status === undefined) {
-        delay = this.#beganOffline && !pending ? undefined : policy.unreachable();
+        delay = this.#failedAtOnce ? undefined : policy.unreachable();
       } else if (status === 410 && this.#body) {
         break; // nothing else ends a connection that is only silent
       } else {
         delay = policy.responded(status, { failed: !pending, nodeKnown: Boolean(this.#handle.state.node) });
       }
+      reachable = status !== undefined;
       if (response) {
         this.#useBody(response);
         pending = this.#readConnection();
       }
       if (pending) delay ??= policy.nextSilence();
     }
+    if (this.#frontDoorError && !this.#body) return { response: this.#frontDoorError };
     this.#disconnect(failure ?? connectionLost());
     this.#handle.forget();
     if (this.#handle.state.node) this.#handle.cancel();
+    else if (!reachable && this.#sentRequest) this.#handle.cancelUnconfirmed();
     throw this.error;
   }
 
@@ -209,13 +241,16 @@ export class ResumingReader {
    * @returns {Promise<Progress & { status?: number }>}
    */
   async #resume(pending, timeout) {
+    if (this.#cached) await this.#cached;
     let unused = new AbortController();
     try {
       const attempt = this.#handle.resume(this.#offset, unused.signal).then((resumed) => resumed && { resumed });
       const outcome = await this.#race([pending, attempt], timeout);
       if (!outcome || !("resumed" in outcome)) return outcome ?? { status: undefined };
-      this.#beganOffline = false;
       const status = this.#handle.statusOf(outcome.resumed);
+      this.#failedAtOnce = false;
+      this.#confirmed ||= CONFIRMING.includes(status);
+      if (status === 200 || status === 202) this.#needsResume = false;
       if (status !== 200) return { status };
       [this.#connection, unused] = [unused, this.#connection];
       return { status, response: outcome.resumed };

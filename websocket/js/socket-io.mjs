@@ -2,8 +2,10 @@
 
 import { StandIn } from "./aquifer.mjs";
 
-// The source of Engine.IO's listener, without spaces and parentheses. Since version 6.6, it only calls a list of functions.
-const ENGINE_OFFLINE_LISTENER = /onClose["'`]transportclose|^(function|=>)\{[\w$]+\.forEach(function)?([\w$]+)(=>|\{return)\3[;}]+$/;
+// The source of Engine.IO's listener, without spaces and parentheses. Since version 6.6, it only calls a list of functions, and its
+// builds for require and for debugging log a line first.
+const ENGINE_OFFLINE_LISTENER =
+  /onClose["'`]transportclose|closing%dconnectionsbecausethenetworkwaslost|^(function|=>)\{[\w$]+\.forEach(function)?([\w$]+)(=>|\{return)\3[;}]+$/;
 
 // An event without an acknowledgement. Socket.IO reports the others as failed, so the application may repeat them.
 const PLAIN_EVENT = /^42(\/[^,]*,)?\[/;

@@ -1,6 +1,6 @@
 // The requests at /.aquifer/streams/, which resume and cancel a response that a node keeps.
 
-import { randomId } from "./aquifer.mjs";
+import { randomId, SITE_FOLDER } from "./aquifer.mjs";
 import { hashSecret } from "./secret-hash.mjs";
 
 export const nativeFetch = globalThis.fetch;
@@ -10,6 +10,10 @@ export const HOLD_MS = 300_000;
 const CANCEL = { timeoutMs: 5000, afterErrorMs: 1000, afterMissMs: 200, retries: 3, gatewayRetries: 8 };
 // The status of a response in which a front proxy reports that it cannot reach a node.
 export const GATEWAY_ERROR = -1;
+// The statuses of a resume that show that a node has the request.
+export const CONFIRMING = [200, 202, 403];
+// How long a page may stay in the back/forward cache before its answer is cancelled.
+const CACHED_PAGE_SECONDS = 30;
 const STORAGE_PREFIX = "aquifer.answer.";
 
 /**
@@ -25,7 +29,12 @@ const STORAGE_PREFIX = "aquifer.answer.";
 
 /** The ID and the secrets of one marked request. */
 export class StreamHandle {
+  static #unconfirmedCancellations = Promise.resolve();
+
   #name;
+  #firstSecret;
+  /** @type {string | null} The node that has confirmed the request before its response. */
+  #pendingAt = null;
   /** @type {Record<string, string>} */
   #login;
 
@@ -51,6 +60,7 @@ export class StreamHandle {
     const authorization = new Headers(headers).get("authorization");
     this.state = state;
     this.#name = name;
+    this.#firstSecret = state.secrets[0];
     this.#login = authorization ? { authorization } : {}; // a front proxy may check it
   }
 
@@ -97,6 +107,19 @@ export class StreamHandle {
   }
 
   /**
+   * Handles the response on the request's own connection. Another node sends it than has confirmed the request, if the browser has
+   * repeated the request there, or if a stopping node has passed it on.
+   *
+   * @param {Response} response
+   */
+  dropEarlierRun({ headers }) {
+    const node = headers.get(`${STREAM_HEADER}-node`);
+    if (!node || !this.#pendingAt || node === this.#pendingAt) return;
+    new StreamHandle({ ...this.state, node: this.#pendingAt }, { headers: this.#login }).cancel();
+    this.update({ secrets: [this.#firstSecret, randomId()] });
+  }
+
+  /**
    * Asks for the response from an offset on. It returns undefined after a network error.
    *
    * @param {number} offset
@@ -114,6 +137,7 @@ export class StreamHandle {
     if (response && [200, 202, 403, 409].includes(this.statusOf(response))) {
       this.update({ secrets: [following, randomId()] });
       this.noteNode(response);
+      this.#pendingAt ??= response.headers.get(`${STREAM_HEADER}-pending`);
     }
     return response;
   }
@@ -131,11 +155,30 @@ export class StreamHandle {
       const status = this.statusOf(response);
       if ([204, 403, 410].includes(status)) return;
       if (misses >= (node && status === GATEWAY_ERROR ? CANCEL.gatewayRetries : CANCEL.retries)) {
-        if (node && status <= 0) console.warn(`Aquifer: could not cancel a request: /.aquifer/streams/ responded with status ${response.status}`);
+        if (node && status <= 0) console.warn(`Aquifer: could not cancel a request: ${SITE_FOLDER}/.aquifer/streams/ responded with status ${response.status}`);
         return;
       }
       await backgroundSleep(CANCEL.afterMissMs * 2 ** misses++);
     }
+  }
+
+  /** Cancels a request that may not have left the device. These take turns, because a page can fail hundreds while it is offline. */
+  cancelUnconfirmed() {
+    // A service worker may send the request again when the network returns, and that run must not be cancelled.
+    if (globalThis.navigator?.serviceWorker?.controller) return;
+    const deadline = Date.now() + HOLD_MS;
+    StreamHandle.#unconfirmedCancellations = StreamHandle.#unconfirmedCancellations.then(async () => {
+      while (Date.now() < deadline && !(await this.cancelOnce())) await backgroundSleep(CANCEL.afterErrorMs);
+    });
+  }
+
+  /** Lets the node cancel the request unless a resume arrives soon. That resume finds its secret spent, and uses the following one. */
+  async cancelUnlessResumed() {
+    const [current, following] = this.state.secrets;
+    const url = this.#url("/cancel");
+    url.searchParams.set("delay", String(CACHED_PAGE_SECONDS));
+    url.searchParams.set("next", hashSecret(following));
+    await this.#send(url, current, { method: "POST", keepalive: true });
   }
 
   async cancelOnce() {
@@ -149,7 +192,7 @@ export class StreamHandle {
 
   /** @param {string} action */
   #url(action) {
-    const url = new URL(`/.aquifer/streams/${this.state.id}${action}`, this.state.url);
+    const url = new URL(`${new URL(this.state.url).origin}${SITE_FOLDER}/.aquifer/streams/${this.state.id}${action}`);
     if (this.state.node) url.searchParams.set("node", this.state.node);
     return url;
   }

@@ -29,8 +29,9 @@ app.mount("/pages", StaticFiles(directory="pages"))
 
 
 @app.get("/")
-async def index(request: Request, page: str = "") -> Response:
-    tag = "" if "untagged" in request.url.netloc else '<script src="/.aquifer/replay.js"></script>'
+async def index(request: Request, page: str = "", listed: str = "") -> Response:
+    paths = f' data-paths="{listed}"' if listed else ""
+    tag = "" if "untagged" in request.url.netloc else f'<script src="/.aquifer/replay.js"{paths}></script>'
     return HTMLResponse(f'<!doctype html><meta charset="utf-8">{tag}<body><script src="/pages/{page}.js"></script>')
 
 

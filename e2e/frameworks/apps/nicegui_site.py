@@ -4,7 +4,7 @@ from nicegui import ui
 
 from feed import record, send_seconds
 
-ui.add_head_html('<script src="/.aquifer/replay.js"></script>', shared=True)
+ui.add_head_html('<script src="/.aquifer/replay.js" data-paths="/_nicegui_ws"></script>', shared=True)
 
 
 async def send(second: int) -> None:

@@ -23,6 +23,8 @@ const (
 	maxZstdWindow = 8 << 20
 )
 
+var known = []string{"gzip", "x-gzip", "deflate", "br", "zstd"}
+
 // Of returns the codings that h declares, in the order in which they were applied, without "identity".
 func Of(h http.Header) []string {
 	var codings []string
@@ -32,6 +34,16 @@ func Of(h http.Header) []string {
 				codings = append(codings, coding)
 			}
 		}
+	}
+	return codings
+}
+
+// ClientDecodes is Of for a response, as a browser or an SDK sees it. If they do not know a coding, they pass the body on as it is.
+// Servers send "none" so that a proxy does not compress a stream.
+func ClientDecodes(h http.Header) []string {
+	codings := Of(h)
+	if slices.ContainsFunc(codings, func(coding string) bool { return !slices.Contains(known, coding) }) {
+		return nil
 	}
 	return codings
 }

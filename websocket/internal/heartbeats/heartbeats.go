@@ -3,12 +3,13 @@
 package heartbeats
 
 import (
+	_ "embed"
+	"encoding/base64"
 	"encoding/json"
 	"regexp"
 	"strings"
 	"sync"
 
-	"github.com/aquifer-fleet/aquifer/websocket/js"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
@@ -40,13 +41,18 @@ const (
 type library struct {
 	Opening     *regexp.Regexp `json:"opening"`
 	PingPattern *regexp.Regexp `json:"pingPattern"`
+	Ping        string         `json:"ping"`
 	Pong        string         `json:"pong"`
+	Mutual      bool           `json:"mutual"`
+	Binary      bool           `json:"binary"`
 }
 
+//go:embed libraries.json
+var librariesJSON []byte // written by make generate
+
 var libraries = sync.OnceValue(func() (table []*library) {
-	_, literal, _ := strings.Cut(js.Source(), "const HEARTBEATS = ")
-	if err := json.NewDecoder(strings.NewReader(literal)).Decode(&table); err != nil {
-		panic("HEARTBEATS in aquifer.mjs must be JSON: " + err.Error()) //nolint:forbidigo // the text is a constant, as with MustCompile
+	if err := json.Unmarshal(librariesJSON, &table); err != nil {
+		panic("libraries.json: " + err.Error()) //nolint:forbidigo // the text is a constant, as with MustCompile
 	}
 	return table
 })
@@ -77,7 +83,7 @@ func (c *Classifier) identify() {
 // Classify returns the kind of the next message, given its payload. The messages that identify the library are of the kind Other.
 func (c *Classifier) Classify(from Direction, payload []byte) Kind {
 	if c.left > 0 {
-		text := textOf(payload)
+		text := textOf(payload, false)
 		c.left--
 		c.opening += "\n" + string(from) + strings.ReplaceAll(string(text[:min(len(text), prefixBytes)]), "\n", " ")
 		c.identify()
@@ -86,7 +92,7 @@ func (c *Classifier) Classify(from Direction, payload []byte) Kind {
 	if c.library == nil || len(payload) > prefixBytes {
 		return Other
 	}
-	switch text := textOf(payload); {
+	switch text := textOf(payload, c.library.Binary); {
 	case c.library.PingPattern.Match(text):
 		return Ping
 	case len(text) > 0 && string(text) == c.library.Pong:
@@ -95,13 +101,33 @@ func (c *Classifier) Classify(from Direction, payload []byte) Kind {
 	return Other
 }
 
-// Pong returns the answer to a message of the kind Ping, or "" if it needs none.
-func (c *Classifier) Pong() string { return c.library.Pong }
+// NeedsPong reports whether a message of the kind Ping needs an answer.
+func (c *Classifier) NeedsPong() bool { return c.library.Pong != "" }
 
-func textOf(payload []byte) []byte {
+// Mutual reports whether the backend expects pings from a page that has nothing else to send.
+func (c *Classifier) Mutual() bool { return c.library != nil && c.library.Mutual }
+
+// Substitute returns the message that shows the backend that the page is alive: a pong, or a ping if the library is Mutual.
+func (c *Classifier) Substitute() (message []byte, binary bool) {
+	text := c.library.Pong
+	if c.library.Mutual {
+		text = c.library.Ping
+	}
+	if c.library.Binary {
+		message, _ = base64.StdEncoding.DecodeString(text)
+		return message, true
+	}
+	return []byte(text), false
+}
+
+// textOf returns a message as the table writes it, or nil if it has the other type.
+func textOf(payload []byte, wantBinary bool) []byte {
 	text, binary, err := protocol.RawMessage(payload)
-	if binary || err != nil {
+	switch {
+	case binary != wantBinary || err != nil:
 		return nil
+	case binary:
+		return base64.StdEncoding.AppendEncode(nil, text)
 	}
 	return text
 }

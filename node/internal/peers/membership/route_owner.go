@@ -33,8 +33,7 @@ func (c *Cluster) SendsItself(r *http.Request, q *job.Request) bool {
 	// The request that starts an MCP session has no ID yet, but accepts an event stream.
 	inSession := r.Header[mcpwire.SessionHeader] != nil || mcpwire.SessionInQuery(q.URL) != ""
 	mayBeMCP := inSession || strings.Contains(r.Header.Get("Accept"), "text/event-stream")
-	_, _, resumable := answers.MarkOf(r.Header) // a browser's repeat must find the first request
-	if mayBeMCP || resumable || c.cfg.Draining() || cluster.Forwarded(r.Context()) || c.cfg.Reach.Declines(r.Context(), q) {
+	if mayBeMCP || answers.NeedsOwner(r.Header) || c.cfg.Draining() || cluster.Forwarded(r.Context()) || c.cfg.Reach.Declines(r.Context(), q) {
 		return false
 	}
 	return c.cfg.RouteOwners.PingsAlone(q.Route, c.cfg.PlainBasis(q.Route))

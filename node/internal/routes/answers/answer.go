@@ -24,6 +24,7 @@ type Answer struct {
 	attempt     *Attempt      // nil unless the request is running
 	heldSince   time.Time
 	expiry      *time.Timer // nil while there is a connection
+	departure   *time.Timer // runs from CancelAfter until the next resume
 	interrupted bool        // the first connection may have failed
 	delivered   bool        // a connection has taken the response to its end
 	wasResumed  bool
@@ -68,13 +69,33 @@ func (a *Answer) End(err error) {
 func (a *Answer) Cancel() {
 	a.table.mu.Lock()
 	defer a.table.mu.Unlock()
+	a.hangUp()
+}
+
+// CancelAfter calls Cancel after a delay, unless the client resumes first. A response that has ended by then costs the backend
+// nothing, and stays for the usual time.
+func (a *Answer) CancelAfter(delay time.Duration) {
+	a.table.mu.Lock()
+	defer a.table.mu.Unlock()
+	var timer *time.Timer
+	timer = time.AfterFunc(delay, func() {
+		a.table.mu.Lock()
+		defer a.table.mu.Unlock()
+		if a.departure == timer && a.listed() && (a.kept == nil || a.filling) {
+			a.hangUp()
+		}
+	})
+	a.departure = timer
+}
+
+func (a *Answer) hangUp() {
 	a.abort()
 	if len(a.connections) > 0 { // a write to a dead one would stay blocked
 		time.AfterFunc(overlapTime, a.cutAll)
 	}
 }
 
-// listed reports whether a client can still find the answer. The caller holds Table.mu, as for unlist, abort and lose.
+// listed reports whether a client can still find the answer. The caller holds Table.mu, as for hangUp, unlist, abort and lose.
 func (a *Answer) listed() bool { return a.table.byID[a.request.ID] == a }
 
 // unlist frees the answer's ID and its bytes. Its request then ends with its last connection.

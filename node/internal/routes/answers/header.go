@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 )
 
@@ -22,6 +23,9 @@ func resumedHeader(resp *relay.Response, path string) http.Header {
 	for _, name := range []string{"cache-control", "content-length", "content-encoding", "x-accel-buffering"} {
 		original.Set(name, strings.Join(resp.Header.Values(name), ", "))
 		h.Del(name)
+	}
+	if label := resp.Header["Content-Encoding"]; label != nil && contentcoding.ClientDecodes(resp.Header) == nil {
+		h["Content-Encoding"] = label // it keeps a proxy from buffering and compressing the stream
 	}
 	h.Del("Set-Cookie")
 	for _, cookie := range resp.Header["Set-Cookie"] {

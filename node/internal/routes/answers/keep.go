@@ -33,7 +33,7 @@ func (a *Answer) Keep(resp *relay.Response, forClient func(http.Header)) *relay.
 		return nil
 	}
 	a.kept, a.status, a.filling = a.table.cfg.Clients.Keep(resp), resp.Status, true
-	a.header, a.encoded = resumedHeader(resp, a.request.Path), contentcoding.Of(resp.Header) != nil
+	a.header, a.encoded = resumedHeader(resp, a.request.Path), contentcoding.ClientDecodes(resp.Header) != nil
 	forClient(a.header)
 	close(a.decided)
 	return a.kept.Open(0)

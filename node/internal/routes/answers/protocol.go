@@ -26,10 +26,14 @@ const (
 
 	// IDHeader echoes the ID in a response. In a request, only a port sets it, to the ID and the visitor.
 	IDHeader = "X-Aqueduct-Stream"
+	// OrdinaryHeader is set by a port if nothing shows that a marked POST is a chat. The mark then does not change which node serves it.
+	OrdinaryHeader = IDHeader + "-Ordinary"
 	// SecretHeader authorizes a resume or a cancellation.
 	SecretHeader = IDHeader + "-Secret"
 	// NodeHeader marks a response that is kept, and has the tag of the node that keeps it.
 	NodeHeader = IDHeader + "-Node"
+	// PendingHeader has the tag of the node that has a request whose response has not begun. Such a request may still move.
+	PendingHeader = IDHeader + "-Pending"
 	// RepeatHeader marks the rejection of a GET that is already running.
 	RepeatHeader = IDHeader + "-Repeat"
 	// FiniteHeader marks a resumed response that is no standing stream, so that a stopping node relays it to its end.
@@ -55,19 +59,24 @@ func IsHash(text string) bool {
 	return len(text) == hashDigits && strings.Trim(text, "0123456789abcdef") == ""
 }
 
-// CutMark removes the ID from the query of a URL and returns it, or returns "" if there is none.
-func CutMark(u *url.URL) string {
+// CutMark removes the ID from the query of a URL and returns it, or returns "" if there is none. An "&" after the ID marks an ordinary
+// request. A node of v0.10.0 would pass a second parameter on to the backend.
+func CutMark(u *url.URL) (id string, ordinary bool) {
 	if !strings.Contains(u.RawQuery, markPrefix) {
-		return ""
+		return "", false
 	}
 	pairs := strings.Split(u.RawQuery, "&")
 	for i, pair := range slices.Backward(pairs) {
 		if id, found := strings.CutPrefix(pair, markPrefix); found && IsHash(id) {
-			u.RawQuery = strings.Join(slices.Delete(pairs, i, i+1), "&")
-			return id
+			end := i + 1
+			if ordinary = end < len(pairs) && pairs[end] == ""; ordinary {
+				end++
+			}
+			u.RawQuery = strings.Join(slices.Delete(pairs, i, end), "&")
+			return id, ordinary
 		}
 	}
-	return ""
+	return "", false
 }
 
 // MarkOf returns the ID and the visitor of a request that a port has marked, here or at a peer.
@@ -76,6 +85,12 @@ func MarkOf(h http.Header) (id, visitor string, marked bool) {
 		return strings.Cut(values[0], " ")
 	}
 	return "", "", false
+}
+
+// NeedsOwner reports whether a request must go to its route's owner, so that a browser's repeat at any member finds it.
+func NeedsOwner(h http.Header) bool {
+	_, _, marked := MarkOf(h)
+	return marked && h[OrdinaryHeader] == nil
 }
 
 // MarkRedirect passes the ID of r on to a redirect that repeats r at another path of its site. It leaves a new query alone, which might
@@ -91,6 +106,9 @@ func MarkRedirect(header http.Header, r *http.Request, resp *relay.Response) {
 			u.RawQuery += "&"
 		}
 		u.RawQuery += markPrefix + id
+		if r.Header[OrdinaryHeader] != nil {
+			u.RawQuery += "&"
+		}
 		header.Set("Location", u.String())
 	}
 }

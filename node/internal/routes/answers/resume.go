@@ -34,7 +34,7 @@ func (t *Table) Authorize(id, secrets, next string) (*Answer, error) {
 	case secrets == "" || a.secretHash != first && a.secretHash != second:
 		return nil, ErrSecret
 	}
-	a.secretHash = next
+	a.secretHash, a.departure = next, nil
 	return a, nil
 }
 

@@ -11,16 +11,19 @@ import (
 
 // moveMark moves the ID of a page's request from its query to a header, which no node of any release sends to a backend.
 func moveMark(w http.ResponseWriter, r *http.Request, route *routing.Route) {
-	if id := answers.CutMark(r.URL); id != "" {
+	if id, ordinary := answers.CutMark(r.URL); id != "" {
 		r.RequestURI = r.URL.RequestURI()
 		r.Header.Set(answers.IDHeader, id+" "+route.VisitorOf(r, ""))
 		w.Header().Set(answers.IDHeader, id)
+		if ordinary {
+			r.Header.Set(answers.OrdinaryHeader, "true")
+		}
 	}
 }
 
 // serveAnswer serves a request that resumes or cancels an answer, and reports whether r was one. Its secret replaces the token.
 func (h *Handler) serveAnswer(w http.ResponseWriter, r *http.Request) bool {
-	rest, found := strings.CutPrefix(r.URL.Path, answers.PortPrefix)
+	_, rest, found := strings.Cut(r.URL.Path, answers.PortPrefix) // a front door may pass on only the site's folder
 	if !found {
 		return false
 	}

@@ -42,7 +42,7 @@ func serveReplayClient(w http.ResponseWriter, r *http.Request) bool {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set(probeHeader, "true")
 		w.WriteHeader(http.StatusNoContent)
-	case r.URL.Path == scriptPath:
+	case strings.HasSuffix(r.URL.Path, scriptPath):
 		scriptHandler().ServeHTTP(w, r)
 	default:
 		return false

@@ -78,6 +78,7 @@ func (s *site) backend(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Set-Cookie", "login=rotated")
 	w.Header().Set("Cache-Control", "no-cache")
 	w.Header().Set("Location", query.Get("to")+"?"+r.URL.RawQuery)
+	w.Header()["Content-Encoding"] = query["coding"]
 	send := func(text string) { io.WriteString(w, text) }
 	if query.Has("gzip") {
 		w.Header().Set("Content-Encoding", "gzip")
@@ -112,6 +113,7 @@ func (s *site) expectBackend(requests, running int) []*http.Request {
 type page struct {
 	*site
 	method, query, body, cookie, token, machine string
+	ordinary                                    bool
 
 	id, secret, node string
 	hangUp           context.CancelFunc
@@ -139,7 +141,11 @@ func (p *page) request(ctx context.Context, n *nodetest.Node) (*http.Response, e
 	if p.token != "" {
 		header.Set("X-Aqueduct-Token", p.token)
 	}
-	return p.do(ctx, n, p.method, "/api/v1/chat?"+p.query+"&aqueduct_stream="+p.id, header)
+	target := "/api/v1/chat?" + p.query + "&aqueduct_stream=" + p.id
+	if p.ordinary {
+		target += "&"
+	}
+	return p.do(ctx, n, p.method, target, header)
 }
 
 func (p *page) connect() (ctx context.Context) {

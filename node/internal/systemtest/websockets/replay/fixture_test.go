@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/coder/websocket"
 
@@ -243,7 +244,7 @@ func (b *tab) send(text string) { b.sendAs(protocol.TypeCommand, text) }
 func (b *tab) sendAs(kind protocol.Type, text string) {
 	b.t.Helper()
 	b.sent++
-	e := protocol.Envelope{Type: kind, MessageID: fmt.Sprintf("%p-%d", b, b.sent), Payload: protocol.RawPayload([]byte(text), false)}
+	e := protocol.Envelope{Type: kind, MessageID: fmt.Sprintf("%p-%d", b, b.sent), Payload: protocol.RawPayload([]byte(text), !utf8.ValidString(text))}
 	b.check(b.conn.Write(b.t.Context(), websocket.MessageText, e.AppendJSON(nil)))
 }
 

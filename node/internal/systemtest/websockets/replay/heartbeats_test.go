@@ -1,6 +1,7 @@
 package replay_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -64,4 +65,31 @@ func TestNodeAnswersForAFrozenTabOnlyAsLongAsAHold(t *testing.T) {
 		b.send("pings 4")
 		b.expect("2", "3", "2", "3", "2", "2")
 	})
+}
+
+// The backend's echo stands for the response to the handshake. It then sends nothing, or only messages that are no pings.
+func TestSignalRsBackendGetsPingsWhileThePageIsAway(t *testing.T) {
+	for name, ping := range map[string]string{"json": "{\"type\":6}\x1e", "blazorpack": "\x02\x91\x06"} {
+		run(t, func(w *world) {
+			n := w.Node("a", site())
+			b := w.open(n, visit{id: uuid(1)}).expect("connected").say(`{"protocol":"` + name + `","version":1}` + "\x1e")
+			pings := func() int {
+				return locked(w, func() int { return strings.Count(strings.Join(w.received, ""), ping) })
+			}
+			for range 4 {
+				b.send(ping)
+				time.Sleep(15 * time.Second)
+			}
+			if got := pings(); got != 4 {
+				w.t.Errorf("%s: the backend got %d pings while the page sent 4", name, got)
+			}
+			b.send("count 55")
+			time.Sleep(time.Second)
+			b.conn.CloseNow()
+			time.Sleep(time.Minute)
+			if got := pings(); got != 4+3 {
+				w.t.Errorf("%s: the backend got %d pings in a minute's absence, want 3", name, got-4)
+			}
+		})
+	}
 }
