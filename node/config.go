@@ -64,8 +64,8 @@ type Config struct {
 
 	ResultMaxBytes      int64 `section:"Results and streams" env:"AQUIFER_RESULT_MAX_BYTES" envDefault:"65536" unit:"bytes" min:"0" doc:"How much of a response body is kept for GET /jobs/{id}; 0 keeps none."`
 	QueuedTTLSeconds    int   `env:"AQUIFER_QUEUED_TTL_SECONDS" envDefault:"86400" unit:"s" min:"1" max:"31536000" doc:"How long a job may stay unfinished when it has no execute_before."`
-	CompletedTTLSeconds int   `env:"AQUIFER_COMPLETED_TTL_SECONDS" envDefault:"1800" unit:"s" min:"1" max:"31536000" doc:"How long a completed job and its idempotency key are kept. If set, it also applies to earlier jobs while the store is full."`
-	FailedTTLSeconds    int   `env:"AQUIFER_FAILED_TTL_SECONDS" envDefault:"7200" unit:"s" min:"1" max:"31536000" doc:"How long a failed job and its idempotency key are kept, and any job after its webhook has failed or was rejected. If set, it also applies to earlier jobs while the store is full."`
+	CompletedTTLSeconds int   `env:"AQUIFER_COMPLETED_TTL_SECONDS" envDefault:"1800" unit:"s" min:"1" max:"31536000" doc:"How long a completed job and its idempotency key are kept. A change applies to jobs that end after it. While the store is full, a value that you have set also deletes older jobs."`
+	FailedTTLSeconds    int   `env:"AQUIFER_FAILED_TTL_SECONDS" envDefault:"7200" unit:"s" min:"1" max:"31536000" doc:"How long a failed job and its idempotency key are kept, and any job after its webhook has failed or was rejected. A change applies as with AQUIFER_COMPLETED_TTL_SECONDS."`
 	UsageDays           int   `env:"AQUIFER_USAGE_DAYS" envDefault:"400" min:"1" max:"400" doc:"For how many days usage is kept, including today. A lower value deletes the earlier days."`
 
 	SpoolMaxBytes         int64 `env:"AQUIFER_SPOOL_MAX_BYTES" envDefault:"4294967296" unit:"bytes" min:"0" doc:"Disk space for responses that can be resumed; 0 keeps none. They also take at most a quarter of the free space. The oldest go first."`
@@ -93,7 +93,7 @@ type Config struct {
 
 	Tracing TracingConfig
 
-	ShutdownTimeoutSeconds int  `section:"Shutdown" env:"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time limit for the whole shutdown. Unfinished work stays on disk for the next start. If it is unset, a node with an active peer gives the calls of routes 5 minutes."`
+	ShutdownTimeoutSeconds int  `section:"Shutdown" env:"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time limit for the whole shutdown. Unfinished work stays on disk for the next start. If you do not set it, a cluster node with a running peer lets the calls of routes finish for up to 5 minutes."`
 	ShutdownQuiesceMS      int  `env:"AQUIFER_SHUTDOWN_QUIESCE_MS" envDefault:"500" unit:"ms" min:"0" max:"60000" doc:"How long the API stays open at shutdown while rejecting new jobs, so that load balancers notice that the node is draining."`
 	ShutdownKeepBacklog    bool `env:"AQUIFER_SHUTDOWN_KEEP_BACKLOG" envDefault:"false" doc:"Makes a node without a peer stop once its attempts in flight have ended, and leave its backlog to the next start. Set it if the disk outlives the process."`
 
@@ -237,7 +237,7 @@ func (c *Config) jobRules() job.Rules {
 
 // PebbleConfig configures the built-in Pebble store.
 type PebbleConfig struct {
-	WALSyncIntervalMS int `env:"AQUIFER_PEBBLE_WAL_SYNC_INTERVAL_MS" envDefault:"5" unit:"ms" min:"0" max:"1000" doc:"How long group commit may delay an fsync under load, so that writes can share it. The delay never exceeds 2 ms, whatever the setting. A higher value means fewer syncs and slower responses."`
+	WALSyncIntervalMS int `env:"AQUIFER_PEBBLE_WAL_SYNC_INTERVAL_MS" envDefault:"5" unit:"ms" min:"0" max:"1000" doc:"How long group commit may delay an fsync under load, so that writes can share it. Values above 2 act as 2. A higher value means fewer syncs and slower responses."`
 	FlushIntervalMS   int `env:"AQUIFER_PEBBLE_FLUSH_INTERVAL_MS" envDefault:"100" unit:"ms" min:"0" max:"60000" doc:"Time between background syncs, with either backend. A power cut can lose the writes of this interval; a process crash loses none. With 0, each new job is synced before it is acknowledged."`
 	CacheMB           int `env:"AQUIFER_PEBBLE_CACHE_MB" envDefault:"24" unit:"MB" min:"1" max:"65536" doc:"Size of the store's cache, with either backend. It is capped at a quarter of AQUIFER_MEMORY_LIMIT_MB."`
 }

@@ -84,8 +84,8 @@ type ClusterConfig struct {
 	PeerSecret      []string `env:"AQUIFER_PEER_SECRET" unit:"secrets" secret:"true" doc:"Comma-separated secrets of at least 16 bytes that authenticate nodes to each other. The first secret signs, and a signature from any of them is accepted. Without a secret, any client that reaches a node can pose as another node."`
 
 	// FromEnv applies these two to PeerSecret. A program sets PeerSecret itself.
-	SpareSecret      string `env:"AQUIFER_PEER_SECRET_SPARE" unit:"secret" secret:"true" doc:"Is appended to AQUIFER_PEER_SECRET. It allows a rotation where the present secret cannot be read back, as on Fly.io."`
-	SpareSecretSigns bool   `env:"AQUIFER_PEER_SECRET_SPARE_SIGNS" envDefault:"false" doc:"Puts the spare secret first, so that it signs."`
+	SpareSecret      string `env:"AQUIFER_PEER_SECRET_SPARE" unit:"secret" secret:"true" doc:"One more secret that the node accepts besides those in AQUIFER_PEER_SECRET. Use it to rotate a secret that you cannot read back, as on Fly.io."`
+	SpareSecretSigns bool   `env:"AQUIFER_PEER_SECRET_SPARE_SIGNS" envDefault:"false" doc:"Signs with AQUIFER_PEER_SECRET_SPARE instead of the first secret in AQUIFER_PEER_SECRET."`
 
 	Region string `env:"FLY_REGION" doc:"Region of this node."`
 }
@@ -116,7 +116,7 @@ type RegionsConfig struct {
 	FlyAPIToken         string   `env:"FLY_API_TOKEN" secret:"true" doc:"fly-machines: a Fly.io token that may list the app's Machines."`
 	FlyApp              string   `env:"FLY_APP_NAME" doc:"Name of the Fly.io app. Fly.io sets it."`
 	FlyProcessGroup     string   `env:"FLY_PROCESS_GROUP" doc:"fly-machines: only Machines of this process group are nodes. Fly.io sets it."`
-	Failover            string   `env:"AQUIFER_REGION_FAILOVER" default:"off" unit:"off, jobs or all" doc:"jobs lets this region's jobs move to another when it is lost or cannot connect to their target. all includes those for private addresses. See docs/operate/region-failover.md."`
+	Failover            string   `env:"AQUIFER_REGION_FAILOVER" default:"off" unit:"off, jobs or all" doc:"With jobs, this region's jobs move to another region if this one is lost or cannot connect to their target. With all, jobs for private addresses move too. See docs/operate/region-failover.md."`
 }
 
 // provider returns the provider in effect, or "" if redirects are off.
@@ -215,9 +215,9 @@ type WebSocketConfig struct {
 	StoreRetrySeconds int    `env:"AQUIFER_WS_STORE_RETRY_SECONDS" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"How long a session waits for a failing store before it is closed with 1013."`
 	AllowUnrecorded   bool   `env:"AQUIFER_WS_ALLOW_UNRECORDED" envDefault:"false" doc:"Serves clients that send on_store_failure=relay without recording while the store is unavailable."`
 	StreamPrefix      string `env:"AQUIFER_WS_STREAM_PREFIX" envDefault:"aqueduct:ws:" doc:"valkey: prefix of the transcripts' keys."`
-	StreamMaxEvents   int    `env:"AQUIFER_WS_STREAM_MAX_EVENTS" envDefault:"10000" unit:"entries" min:"1" max:"10000000" doc:"Entries that a transcript keeps at least, within its size limit; older ones are trimmed."`
-	StreamMaxBytes    int64  `env:"AQUIFER_WS_STREAM_MAX_BYTES" envDefault:"67108864" unit:"bytes" min:"0" max:"1099511627776" doc:"Size above which a transcript's oldest entries are trimmed; 0 for no limit. A small Valkey or disk lowers it."`
-	StreamTTLSeconds  int    `env:"AQUIFER_WS_STREAM_TTL_SECONDS" envDefault:"86400" unit:"s" min:"1" max:"31536000" doc:"How long a transcript is kept after its last entry. A connected session renews it after each third of that time."`
+	StreamMaxEvents   int    `env:"AQUIFER_WS_STREAM_MAX_EVENTS" envDefault:"10000" unit:"entries" min:"1" max:"10000000" doc:"How many of its latest entries a transcript keeps, unless they exceed AQUIFER_WS_STREAM_MAX_BYTES. Older ones are trimmed."`
+	StreamMaxBytes    int64  `env:"AQUIFER_WS_STREAM_MAX_BYTES" envDefault:"67108864" unit:"bytes" min:"0" max:"1099511627776" doc:"Size above which a transcript's oldest entries are trimmed; 0 for no limit. The node lowers the limit if Valkey or the disk has little room."`
+	StreamTTLSeconds  int    `env:"AQUIFER_WS_STREAM_TTL_SECONDS" envDefault:"86400" unit:"s" min:"1" max:"31536000" doc:"How long a transcript is kept after its last entry. The transcript of a connected session does not expire."`
 	ReadBatch         int    `env:"AQUIFER_WS_READ_BATCH" envDefault:"100" unit:"entries" min:"1" max:"10000" doc:"Entries in one read of a replay."`
 	ReadBlockMS       int    `env:"AQUIFER_WS_READ_BLOCK_MS" envDefault:"1000" unit:"ms" min:"0" max:"3600000" doc:"Accepted for compatibility and without effect: no read blocks or polls."`
 	ReaderShards      int    `env:"AQUIFER_WS_READER_SHARDS" envDefault:"8" min:"1" max:"256" doc:"valkey: pub/sub connections that all sessions share."`
@@ -226,18 +226,18 @@ type WebSocketConfig struct {
 	HandshakeTimeoutSeconds int   `env:"AQUIFER_WS_HANDSHAKE_TIMEOUT_SECONDS" envDefault:"10" unit:"s" min:"1" max:"3600" doc:"Timeout of a handshake with a backend, and of the store's part in a client's handshake."`
 	PingIntervalSeconds     int   `env:"AQUIFER_WS_PING_INTERVAL_SECONDS" envDefault:"20" unit:"s" min:"1" max:"3600" doc:"Time between pings to clients and backends; two missed pongs end a connection."`
 	ReconnectMaxSeconds     int   `env:"AQUIFER_WS_RECONNECT_MAX_SECONDS" envDefault:"30" unit:"s" min:"1" max:"86400" doc:"Longest backoff between attempts to reach a backend, unless its Retry-After is longer."`
-	DrainGraceSeconds       int   `env:"AQUIFER_WS_DRAIN_GRACE_SECONDS" envDefault:"5" unit:"s" min:"0" max:"3600" doc:"Time between server_draining and close code 1012, and until the sockets of routes are closed; shortened to fit into AQUIFER_SHUTDOWN_TIMEOUT_SECONDS."`
-	DrainAnswerSeconds      int   `env:"AQUIFER_WS_DRAIN_ANSWER_SECONDS" envDefault:"0" unit:"s" min:"0" max:"3600" doc:"Longest time for which a stopping member records the answers of plain backends; 0 waits as long as for HTTP calls. Set it if backends send feeds, which look like endless answers."`
+	DrainGraceSeconds       int   `env:"AQUIFER_WS_DRAIN_GRACE_SECONDS" envDefault:"5" unit:"s" min:"0" max:"3600" doc:"At shutdown, the time between the message server_draining and the close with code 1012. WebSockets through routes stay open as long. It is shortened to fit into AQUIFER_SHUTDOWN_TIMEOUT_SECONDS."`
+	DrainAnswerSeconds      int   `env:"AQUIFER_WS_DRAIN_ANSWER_SECONDS" envDefault:"0" unit:"s" min:"0" max:"3600" doc:"How long a stopping cluster node keeps recording a raw backend that is still sending; 0 waits as long as for HTTP calls. Set it if your backends send endless feeds, which would delay each stop."`
 
-	MaxClientConnections   int     `env:"AQUIFER_WS_MAX_CLIENT_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Client sockets above which handshakes get 429. Unless this is set, up to 10,000 sessions may open if memory and file descriptors allow. Routes have a separate limit of this size, which applies at their own ports only if this variable is set."`
-	MaxUpstreamConnections int     `env:"AQUIFER_WS_MAX_UPSTREAM_CONNECTIONS" envDefault:"10000" min:"1" max:"10000000" doc:"Backend connections above which sockets wait, not counting those held without a client; a backend can lower it."`
-	MaxWaitingConnections  int     `env:"AQUIFER_WS_MAX_WAITING_CONNECTIONS" envDefault:"10000" min:"1" max:"10000000" doc:"Waiting sockets above which handshakes get 429, for the backends that have at least an equal part of them."`
-	ConnectRPS             float64 `env:"AQUIFER_WS_CONNECT_RPS" envDefault:"20" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Highest rate of handshakes with backends; a backend can lower it. Unless either sets a rate, handshakes exceed it while they stay quick."`
-	SlowStartRPS           float64 `env:"AQUIFER_WS_SLOW_START_RPS" envDefault:"1" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"A backend's rate at the start and after a failed handshake; each successful one doubles it."`
+	MaxClientConnections   int     `env:"AQUIFER_WS_MAX_CLIENT_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Client sockets at /websocket above which handshakes get 429. If you do not set it, the limit rises to 10,000 as far as memory and file descriptors allow. WebSockets through routes are counted separately, against the same value. At a route's own port, it applies only if you set it."`
+	MaxUpstreamConnections int     `env:"AQUIFER_WS_MAX_UPSTREAM_CONNECTIONS" envDefault:"10000" min:"1" max:"10000000" doc:"Backend connections above which new client sockets wait. Connections whose client is away do not count. A backend can lower the limit."`
+	MaxWaitingConnections  int     `env:"AQUIFER_WS_MAX_WAITING_CONNECTIONS" envDefault:"10000" min:"1" max:"10000000" doc:"Client sockets that may wait for a backend connection. Beyond that, a handshake gets 429, unless its backend has fewer waiting sockets than the average."`
+	ConnectRPS             float64 `env:"AQUIFER_WS_CONNECT_RPS" envDefault:"20" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Highest rate of handshakes with backends; a backend can lower it. If neither you nor the backend sets a rate, the node goes faster while handshakes stay quick."`
+	SlowStartRPS           float64 `env:"AQUIFER_WS_SLOW_START_RPS" envDefault:"1" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Rate of handshakes with a backend at the start and after a failed handshake. Each successful handshake doubles it."`
 
 	HoldSeconds     int `env:"AQUIFER_WS_HOLD_SECONDS" envDefault:"60" unit:"s" min:"0" max:"86400" doc:"How long a raw backend's connection stays open and recorded without a client. Unless this is set, each message restarts the time, for up to 10 minutes."`
-	HoldMaxSessions int `env:"AQUIFER_WS_HOLD_MAX_SESSIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Such connections above which one ends with its client. Unless this is set, it rises with the limit on client sockets."`
-	HoldMaxBytes    int `env:"AQUIFER_WS_HOLD_MAX_BYTES" envDefault:"8388608" unit:"bytes" min:"1" max:"1073741824" doc:"Messages recorded for an absent client at which the node stops reading from its backend."`
+	HoldMaxSessions int `env:"AQUIFER_WS_HOLD_MAX_SESSIONS" envDefault:"1000" min:"1" max:"10000000" doc:"How many raw backend connections may stay open without a client. If you do not set it, it rises with the limit on client sockets."`
+	HoldMaxBytes    int `env:"AQUIFER_WS_HOLD_MAX_BYTES" envDefault:"8388608" unit:"bytes" min:"1" max:"1073741824" doc:"How much the node records for a client that is away. It then stops reading from that client's backend."`
 }
 
 // AdaptersConfig selects the built-in adapters. Package node does not link the adapters, so the program that creates the node
@@ -272,7 +272,7 @@ type ReplicationConfig struct {
 	Mode            string   `section:"Replication" env:"AQUIFER_REPLICATION" envDefault:"off" oneof:"off,valkey" doc:"valkey keeps a copy of each job at AQUIFER_VALKEY_URL, so that the job outlives this node's disk. See docs/operate/replication.md."`
 	Keys            []string `env:"AQUIFER_REPLICATION_KEYS" unit:"secrets" secret:"true" doc:"Comma-separated random secrets of at least 32 characters. The first encrypts the copies and the WebSocket transcripts in Valkey, and any decrypts. Without a key, Valkey's users can read the API keys in jobs."`
 	WaitReplicas    int      `env:"AQUIFER_REPLICATION_WAIT_REPLICAS" envDefault:"0" unit:"replicas" min:"0" max:"16" doc:"How many of Valkey's own replicas must have a job before it counts as replicated."`
-	Group           string   `env:"AQUIFER_REPLICATION_GROUP" envDefault:"default" doc:"Name of the nodes that take over each other's jobs. Clusters that share a Valkey need different names. With regions, the region's name is appended."`
+	Group           string   `env:"AQUIFER_REPLICATION_GROUP" envDefault:"default" doc:"Name of the group of nodes that take over each other's jobs. Clusters that share a Valkey need different names. With regions, the region's name is appended."`
 	TakeoverSeconds int      `env:"AQUIFER_TAKEOVER_SECONDS" envDefault:"60" unit:"s" min:"1" max:"86400" doc:"How long a node must have reached neither Valkey nor a peer before other nodes take over its jobs. A lower value resumes them sooner, but runs jobs twice after a shorter network fault."`
 }
 

@@ -13,8 +13,8 @@ import (
 
 // AuthConfig holds the tokens that clients must send. Without any token or file, the node authenticates nobody.
 type AuthConfig struct {
-	APITokens   []string `section:"Authentication" env:"AQUIFER_API_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that allow a client to submit and read the jobs of any user. If any setting of this section is set, every route that is not open requires a token. See docs/operate/security.md."`
-	AdminTokens []string `env:"AQUIFER_ADMIN_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that also allow an operator's routes, such as pausing a target and listing the jobs of all users."`
+	APITokens   []string `section:"Authentication" env:"AQUIFER_API_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that allow a client to submit and read the jobs of any user. If any setting of this section is set, the API requires a token, except at a few endpoints such as /ready. See docs/operate/security.md."`
+	AdminTokens []string `env:"AQUIFER_ADMIN_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that also allow an operator's actions, such as pausing a target and listing the jobs of all users."`
 	// UserTokens has entries of the form user=token.
 	UserTokens []string `env:"AQUIFER_USER_TOKENS" unit:"user=token" secret:"true" doc:"Comma-separated tokens that each reach only the jobs and sessions of one user, such as ada=TOKEN,bob=TOKEN."`
 

@@ -144,7 +144,7 @@ func (w *peerWiring) addInheritance(ctx context.Context) error {
 	if w.heir = heir; w.keys != nil {
 		w.keys.Held = heir
 	}
-	w.gauge("aquifer_held_jobs", "Jobs and webhooks of the store's former node that wait to be adopted or dropped.",
+	w.gauge("aquifer_held_jobs", "Jobs and webhooks from a store of another node ID, which wait until you adopt or drop them.",
 		func() float64 { return float64(heir.Held()) })
 	w.register(feature{
 		Name: "inheritance", Run: heir.Run, Routes: heir.Routes(), Configure: beforeNotFound(heir.CheckAbsent),

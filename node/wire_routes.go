@@ -91,11 +91,6 @@ func (w *routeWiring) build(context.Context) error {
 
 // viaOwner forwards a request to its owner.
 func (w *routeWiring) viaOwner(rw http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) int {
-	if q.Ordered() {
-		if sure, _ := w.peers.keys.CheckOrderSupport(); !sure {
-			return 0 // the owner might ignore the order key, so this node accepts or rejects the call
-		}
-	}
 	return w.peers.cluster.ViaOwner(rw, r, q, w.peerWait(q, maxWait))
 }
 

@@ -117,7 +117,7 @@ func (s *Server) registerMetrics() {
 	gauge("aquifer_websocket_clients", "Open client sockets.", func(h Health) int { return h.Clients })
 	gauge("aquifer_websocket_upstreams", "Backend connections, open or being dialled.", func(h Health) int { return h.ActiveUpstreams })
 	gauge("aquifer_websocket_waiting", "Sockets that wait for a backend connection.", func(h Health) int { return h.Waiting })
-	gauge("aquifer_websocket_held", "Connections to raw backends that wait for a client to return.", func(h Health) int { return h.Held })
+	gauge("aquifer_websocket_held", "Connections to plain WebSocket backends that stay open while their client is away.", func(h Health) int { return h.Held })
 }
 
 // Health returns the current state.

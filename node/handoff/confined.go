@@ -6,19 +6,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// confinedHeader is a hexadecimal number whose bit i is job.Request.Confined of a batch's job i. An earlier release ignores the
-// header, whereas it would reject the field.
+// confinedHeader is a hexadecimal number whose bit i is job.Request.Confined of a batch's job i. v0.10.0 sends it in place of
+// the field.
 const confinedHeader = "X-Aqueduct-Confined-Jobs"
-
-func encodeConfined(work []store.Handed) string {
-	bits := new(big.Int)
-	for i, h := range work {
-		if h.Job != nil && h.Job.Request.Confined {
-			bits.SetBit(bits, i, 1)
-		}
-	}
-	return bits.Text(16)
-}
 
 func restoreConfined(work []store.Handed, header string) {
 	if bits, ok := new(big.Int).SetString(header, 16); ok {

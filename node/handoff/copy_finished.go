@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -110,11 +109,6 @@ func (c *copier) send(ctx context.Context, peer Peer, jobs []store.Handed) (rest
 	switch {
 	case out == responded:
 		c.copied.Add(int64(len(jobs)))
-	case errors.Is(err, errUnknownField) && slices.ContainsFunc(jobs, notForOlderPeer):
-		whole := slices.DeleteFunc(slices.Clone(jobs), notForOlderPeer)
-		if c.skipped.Add(int64(len(jobs) - len(whole))); len(whole) > 0 {
-			return c.send(ctx, peer, whole)
-		}
 	case out == invalidBatch && len(jobs) > 1:
 		half := len(jobs) / 2
 		return append(c.send(ctx, peer, jobs[:half:half]), c.send(ctx, peer, jobs[half:])...)
@@ -128,9 +122,6 @@ func (c *copier) send(ctx context.Context, peer Peer, jobs []store.Handed) (rest
 	}
 	return nil
 }
-
-// notForOlderPeer reports whether a peer that has rejected a field cannot have a job. It would redrive a withheld one without its payload.
-func notForOlderPeer(h store.Handed) bool { return withheld(h) || needsCurrentPeer(h) }
 
 // post sends a batch, and retries connection errors within copyRetryWindow while the peer is a member.
 func (c *copier) post(ctx context.Context, peer Peer, jobs []store.Handed) (outcome, error) {

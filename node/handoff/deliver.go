@@ -2,8 +2,6 @@ package handoff
 
 import (
 	"context"
-	"errors"
-	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
@@ -15,7 +13,7 @@ import (
 // recursively, so that one bad job does not block the others. It returns false if the peer gave no verdicts or they could not be
 // recorded.
 func (p *pass) deliver(ctx context.Context, w *peerWorker, work []store.Handed, fresh bool) (known bool) {
-	verdicts, out, err := p.send(ctx, w, work)
+	verdicts, out, err := p.giver.send(ctx, w.peer, work)
 	if out == invalidBatch && len(work) > 1 {
 		half := len(work) / 2
 		first := p.deliver(ctx, w, work[:half], fresh)
@@ -40,21 +38,6 @@ func (p *pass) deliver(ctx context.Context, w *peerWorker, work []store.Handed, 
 	return false
 }
 
-// send sends a batch, and downgrades it once the peer has rejected a field as unknown.
-func (p *pass) send(ctx context.Context, w *peerWorker, work []store.Handed) ([]Verdict, outcome, error) {
-	if !w.older.Load() {
-		verdicts, out, err := p.giver.send(ctx, w.peer, work)
-		if !errors.Is(err, errUnknownField) {
-			return verdicts, out, err
-		}
-		if slices.ContainsFunc(work, needsCurrentPeer) { // a downgrade would not help them, and the other jobs may not need one
-			return verdicts, out, err
-		}
-		w.older.Store(true)
-	}
-	return p.giver.send(ctx, w.peer, downgrade(work))
-}
-
 // markDown records that the worker's peer accepts no jobs at present.
 func (p *pass) markDown(w *peerWorker) {
 	w.down.Store(true)
@@ -68,7 +51,8 @@ func (p *pass) warn(ctx context.Context, peer Peer, work []store.Handed, out out
 	case err == nil:
 	case out == invalidBatch:
 		p.logInvalid.Do(func() {
-			log.WarnContext(ctx, "peer rejected a job as invalid, and possibly others", "peer", peer.ID, "job_id", work[0].Job.ID.String(), "error", err)
+			log.WarnContext(ctx, "peer rejected a job, and possibly others; they stay on this node",
+				"peer", peer.ID, "job_id", work[0].Job.ID.String(), "error", err)
 		})
 	default:
 		log.WarnContext(ctx, "handoff to peer failed", "peer", peer.ID, "jobs", len(work), "unknown", out == inDoubt, "error", err)

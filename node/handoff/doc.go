@@ -20,6 +20,6 @@
 // A batch is a POST to Path with a CBOR map: key 1 is the version, key 2 the jobs as store.Handed. The response is 200 with a map:
 // key 1 is the version, key 2 one Verdict byte for each job. Finished jobs go to FinishedPath in the same format, and an empty 200
 // confirms them all. A 4xx or 503 means that the peer stored nothing. After 400 or 413 the Giver splits the batch in halves. Both
-// sides reject unknown fields, so an older node never silently drops what a newer one stored. The Giver then resends the batch
-// without the fields that are safe to lose.
+// sides reject unknown fields, so an older node never silently drops what a newer one stored. Such a job stays whole on the
+// sending node. TestLastReleaseDecodesEveryField checks what the last release accepts.
 package handoff

@@ -9,7 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// movedHeader marks a batch of Move. An earlier release ignores it.
+// movedHeader marks a batch of Move.
 const movedHeader = "X-Aqueduct-Moved"
 
 // moveKey marks the context of Move.

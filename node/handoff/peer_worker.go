@@ -12,7 +12,7 @@ import (
 // the shutdown timeout.
 const slowPeerWait = 250 * time.Millisecond
 
-// peerWorker batches and sends the jobs for one peer during a pass. Its sender goroutine uses only peer, out, down and older.
+// peerWorker batches and sends the jobs for one peer during a pass. Its sender goroutine uses only peer, out and down.
 type peerWorker struct {
 	peer  Peer
 	work  []store.Handed // the batch being filled
@@ -20,7 +20,6 @@ type peerWorker struct {
 	slow  bool // the peer's remaining jobs are left to the next pass
 	out   chan []store.Handed
 	down  atomic.Bool // the peer accepts no more jobs in this pass
-	older atomic.Bool // the peer runs an older build
 
 	leaving leavingQueues // only in a Move
 }

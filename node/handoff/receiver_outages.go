@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// outagesHeader is a query string that maps the receivers of a batch to job.Webhook.DownSince. An earlier release ignores the header,
-	// whereas it would reject the field.
+	// outagesHeader is a query string that maps the receivers of a batch to job.Webhook.DownSince. It also covers the
+	// webhooks that have had no attempt during the outage.
 	outagesHeader = "X-Aqueduct-Receivers-Down"
 	// maxOutagesBytes keeps the header below the 8 KB that proxies commonly allow. Further receivers are left out.
 	maxOutagesBytes = 6 << 10

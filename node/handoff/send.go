@@ -51,8 +51,6 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 		return nil, notStored, err
 	}
 	r.Header.Set("Content-Type", ContentType)
-	r.Header.Set(waitReasonsHeader, encodeWaitReasons(work))
-	r.Header.Set(confinedHeader, encodeConfined(work))
 	r.Header.Set(outagesHeader, encodeOutages(work))
 	if ctx.Value(moveKey{}) != nil {
 		r.Header.Set(movedHeader, "true")
@@ -71,7 +69,7 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 	text, err := io.ReadAll(io.LimitReader(got.Body, maxResponseBytes))
 	switch {
 	case got.StatusCode == http.StatusBadRequest && bytes.Contains(text, []byte("unknown field")):
-		return nil, invalidBatch, fmt.Errorf("%w: %.200s", errUnknownField, text)
+		return nil, invalidBatch, fmt.Errorf("the peer lacks a field of the job, and must be upgraded: %.200s", text)
 	case got.StatusCode == http.StatusBadRequest || got.StatusCode == http.StatusRequestEntityTooLarge:
 		return nil, invalidBatch, fmt.Errorf("status %d: %.200s", got.StatusCode, text)
 	case got.StatusCode/100 == 4 || got.StatusCode == http.StatusServiceUnavailable:

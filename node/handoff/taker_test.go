@@ -291,7 +291,7 @@ func TestEveryFieldIsTransferred(t *testing.T) {
 		b := w.nodes["b"]
 		var h store.Handed
 		h.Job = w.job("u")
-		fill(reflect.ValueOf(&h).Elem())
+		handoff.Fill(reflect.ValueOf(&h).Elem(), nil)
 		h.Job.Request.URL, h.Job.Request.PoolID, h.Job.Request.WebhookURL = "http://t.test/", "", "http://r.test/"
 		h.Job.Request.Scope = job.ScopeShared
 		h.State.Status, h.State.DueAt, h.Webhook.State = job.Completed, 0, job.WebhookPending
@@ -306,38 +306,4 @@ func TestEveryFieldIsTransferred(t *testing.T) {
 		}
 		b.queued()
 	})
-}
-
-// fill gives every stored field a value.
-func fill(v reflect.Value) {
-	switch v.Kind() {
-	case reflect.Pointer:
-		if v.IsNil() {
-			v.Set(reflect.New(v.Type().Elem()))
-		}
-		fill(v.Elem())
-	case reflect.Struct:
-		for i := range v.NumField() {
-			if inMemoryOnly := v.Type().Field(i).Tag.Get("cbor") == "-"; !inMemoryOnly {
-				fill(v.Field(i))
-			}
-		}
-	case reflect.Slice:
-		v.Set(reflect.MakeSlice(v.Type(), 2, 2))
-		fallthrough
-	case reflect.Array:
-		for i := range v.Len() {
-			fill(v.Index(i))
-		}
-	case reflect.String:
-		v.SetString("text\xff")
-	case reflect.Bool:
-		v.SetBool(true)
-	case reflect.Int, reflect.Int8, reflect.Int32, reflect.Int64:
-		v.SetInt(7)
-	case reflect.Float64:
-		v.SetFloat(7)
-	default:
-		v.SetUint(7)
-	}
 }

@@ -8,10 +8,9 @@ import (
 )
 
 const (
-	// waitReasonsHeader has the wait reasons of a batch in base64, one byte each. An earlier release ignores the header, whereas it
-	// would reject a new field. The reasons are only shown, so they need no signature.
+	// waitReasonsHeader has the wait reasons of a batch in base64, one byte each. v0.10.0 sends it in place of the fields.
 	waitReasonsHeader = "X-Aqueduct-Wait-Reasons"
-	// maxWaitReasons keeps the header below the 8 KB that proxies commonly allow. Further reasons are lost.
+	// maxWaitReasons is the most that the header has.
 	maxWaitReasons = 5 * MaxJobs
 )
 
@@ -25,14 +24,6 @@ func waitReasonsOf(work []store.Handed) (reasons []*waitreason.Reason) {
 		}
 	}
 	return reasons[:min(len(reasons), maxWaitReasons)]
-}
-
-func encodeWaitReasons(work []store.Handed) string {
-	var raw []byte
-	for _, r := range waitReasonsOf(work) {
-		raw = append(raw, byte(*r))
-	}
-	return base64.StdEncoding.EncodeToString(raw)
 }
 
 // restoreWaitReasons ignores a header that is missing or does not fit the batch.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -16,7 +15,7 @@ import (
 const (
 	// Path is the route at which a node receives batches from its peers.
 	Path = "/internal/handoff"
-	// FinishedPath is the route at which a node receives copies of finished jobs. A node that predates it responds with 404.
+	// FinishedPath is the route at which a node receives copies of finished jobs.
 	FinishedPath = Path + "/finished"
 	// ContentType is the media type of batches and their responses.
 	ContentType = "application/cbor"
@@ -36,8 +35,7 @@ const Refused Verdict = 5
 type batch struct {
 	Version int            `cbor:"1,keyasint"`
 	Work    []store.Handed `cbor:"2,keyasint"`
-	// HasPoolJobs makes a node without pools reject the batch for its unknown field. Such a node would otherwise accept a pool
-	// job and then fail it for lack of a URL.
+	// HasPoolJobs has no effect. v0.10.0 sends it, so the decoder must know it.
 	HasPoolJobs bool `cbor:"24,keyasint,omitempty"`
 }
 
@@ -68,37 +66,14 @@ func newCodec() (codec, error) {
 }
 
 func (w codec) encodeBatch(work []store.Handed) ([]byte, error) {
-	pooled := slices.ContainsFunc(work, func(h store.Handed) bool { return h.Job != nil && h.Job.Request.PoolID != "" })
 	work = slices.Clone(work)
 	for i, h := range work {
 		if h.Job != nil {
 			work[i].Job = new(*h.Job)
-			work[i].Job.Request.Call = nil       // a peer may not know its fields, and derives it again
-			work[i].Job.Request.Confined = false // see confinedHeader
+			work[i].Job.Request.Call = nil // a peer may not know its fields, and derives it again
 		}
-		work[i].State.Attempts = releasedAttempts(h.State.Attempts)
-		work[i].State.WaitReason = waitreason.None
-		work[i].Webhook = releasedWebhook(h.Webhook)
 	}
-	return w.enc.Marshal(batch{Version: wireVersion, Work: work, HasPoolJobs: pooled})
-}
-
-// releasedWebhook returns w without the fields that an earlier release would reject. It keeps the number of retries that are left.
-func releasedWebhook(w job.Webhook) job.Webhook {
-	w.Attempts -= w.Uncharged
-	w.LastLocation, w.FailedAt, w.Uncharged, w.DownSince = "", 0, 0, 0
-	return w
-}
-
-// releasedAttempts returns a copy of attempts without their token counts and wait reasons. An earlier release would reject them,
-// and cause a downgrade that loses more.
-func releasedAttempts(attempts []job.Attempt) []job.Attempt {
-	attempts = slices.Clone(attempts)
-	for i := range attempts {
-		attempts[i].InputTokens, attempts[i].OutputTokens = 0, 0
-		attempts[i].WaitReason = waitreason.None
-	}
-	return attempts
+	return w.enc.Marshal(batch{Version: wireVersion, Work: work})
 }
 
 func (w codec) encodeResponse(verdicts []Verdict) ([]byte, error) {

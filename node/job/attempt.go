@@ -54,7 +54,7 @@ type Attempt struct {
 	Asked bool `cbor:"10,keyasint,omitempty"`
 	// WaitReason is the main reason of the wait in the queue before this attempt.
 	WaitReason waitreason.Reason `cbor:"20,keyasint,omitempty"`
-	// InputTokens and OutputTokens are the usage in a model's response, or 0 if the node has read none. A handoff drops them.
+	// InputTokens and OutputTokens are the usage in a model's response, or 0 if the node has read none.
 	InputTokens  int32 `cbor:"12,keyasint,omitempty"`
 	OutputTokens int32 `cbor:"13,keyasint,omitempty"`
 	// RetryAfter is the retry delay exactly as the target sent it, or empty if the target sent none.

@@ -25,7 +25,7 @@ func newMetrics(r prometheus.Registerer) metrics {
 	m := metrics{
 		attempts: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "aquifer_proxy_attempts_total",
-			Help: "Direct attempts by outcome; untried means that no request was sent.",
+			Help: "Attempts of POST /proxy that bypass the queue, by outcome; untried means that no request was sent.",
 		}, []string{"outcome"}),
 		fallbacks: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "aquifer_proxy_fallbacks_total",

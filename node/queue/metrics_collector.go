@@ -38,8 +38,8 @@ func newCollector(q *Queue) *collector {
 		configuredSlots: of("target_max_concurrent_configured", "target", "Configured concurrency limit of a target."),
 		backlog:         of("target_backlog", "target", "Unfinished jobs or deliveries of a target."),
 		inFlight:        of("target_in_flight", "target", "Requests in flight to a target."),
-		downSince:       of("target_down_since_timestamp_seconds", "target", "When a target went down, while its work waits for it. Otherwise 0."),
-		heldUntil:       of("target_held_until_timestamp_seconds", "target", "When the waiting work of a target that is down begins to fail. Otherwise 0."),
+		downSince:       of("target_down_since_timestamp_seconds", "target", "Unix time at which a target went down, if its jobs are waiting for it to return. Otherwise 0."),
+		heldUntil:       of("target_held_until_timestamp_seconds", "target", "Unix time at which the node stops waiting for a target that is down, and its jobs begin to fail. Otherwise 0."),
 	}
 	if q.cfg.TenantMetrics {
 		c.tenantBacklog = of("tenant_backlog", "tenant", "Unfinished jobs or deliveries of a tenant, for the 1,000 largest backlogs.")

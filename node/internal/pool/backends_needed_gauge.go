@@ -32,7 +32,7 @@ type NeedGauge struct {
 
 // NewNeedGauge returns the gauge. backlog returns the number of a target's unfinished jobs.
 func NewNeedGauge(pools *Registry, policy *targets.Policy, backlog func(target string) int) *NeedGauge {
-	const help = "Backends that this node's work needs at a pool, or at a target with hold_while_down. Sum it over the nodes, and round up."
+	const help = "Backends to run for this node's work, at a pool or a target with hold_while_down. Sum it over the nodes, and round up."
 	return &NeedGauge{
 		pools: pools, policy: policy, backlog: backlog, needs: make(map[string]*need),
 		desc: prometheus.NewDesc("aquifer_backends_needed", help, []string{"target"}, nil),

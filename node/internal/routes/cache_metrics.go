@@ -19,10 +19,10 @@ func newCacheCollector(s *Service) *cacheCollector {
 	return &cacheCollector{
 		service: s,
 		prompt: prometheus.NewDesc("aquifer_backend_prompt_tokens_total",
-			"Prompt tokens that a backend has served. A route with a url needs max_concurrent: auto, and has no backend label.", labels, nil),
+			"Prompt tokens that a backend has served. A route with one url is counted only with max_concurrent: auto, and has no backend label.", labels, nil),
 		cached: prometheus.NewDesc("aquifer_backend_cached_tokens_total",
 			"Prompt tokens that a backend had cached. The node estimates them unless responses report them. "+
-				"The label of a backend whose name has an address is the start of the name's SHA-256.", labels, nil),
+				"If a backend's name contains an address, its label is the start of the name's SHA-256.", labels, nil),
 	}
 }
 

@@ -22,7 +22,7 @@ func newTrafficCollector(s *Service) *trafficCollector {
 		backend: describe("aquifer_route_backend_seconds_total",
 			"Time that a route's requests took at its backends, without long polls and event streams."),
 		unsent: describe("aquifer_route_unsent_seconds_total",
-			"Estimated backend time of a route's requests that gave up or were rejected before they were sent."),
+			"Estimate of the backend time that a route's requests would have taken, had they not given up or been rejected while waiting."),
 		overloaded: describe("aquifer_route_overloaded",
 			"1 while many of a route's requests wait over a second, give up or are rejected, and else 0."),
 		resumed: describe("aquifer_route_resumed_answers_total",

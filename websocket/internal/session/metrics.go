@@ -40,7 +40,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 			Name: "aquifer_websocket_closes_total", Help: "Client sockets that have ended, by cause.",
 		}, []string{"cause"}),
 		losses: auto.NewCounterVec(prometheus.CounterOpts{
-			Name: "aquifer_websocket_losses_total", Help: "Loss markers that sessions have recorded, by reason.",
+			Name: "aquifer_websocket_losses_total", Help: "Times that a transcript has recorded that messages of its backend may be lost, by reason.",
 		}, []string{"reason"}),
 		unrecorded: auto.NewGauge(prometheus.GaugeOpts{
 			Name: "aquifer_websocket_unrecorded", Help: "Sockets that are relayed without recording, because the store has failed.",

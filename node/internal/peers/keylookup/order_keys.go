@@ -130,18 +130,3 @@ func (s *Service) reportOrdered(ctx context.Context, q *OrderQuery) *orderReport
 	}
 	return r
 }
-
-// CheckOrderSupport reports whether all running members are known to support order keys. It returns a fault if one is known not to.
-func (s *Service) CheckOrderSupport() (sure bool, _ error) {
-	sure = true
-	for _, p := range s.members().peers {
-		switch at := p.presence(); {
-		case at.process.Started != 0, s.givenUp(p):
-		case at.seen:
-			return false, unavailable("node " + p.id + " runs an older release, which does not support order_key; upgrade that node")
-		case at.health != down:
-			sure = false
-		}
-	}
-	return sure, nil
-}

@@ -52,15 +52,3 @@ func TestNewMemberLearnsOfAnAbsentHolder(t *testing.T) {
 		}
 	})
 }
-
-func TestOrderKeysNeedEveryMemberUpgraded(t *testing.T) {
-	pair(t, func(t *testing.T, a, b *testNode) {
-		for _, old := range []bool{true, false} {
-			b.old.Store(old)
-			b.restart()
-			if sure, err := a.service.Load().CheckOrderSupport(); sure == old || (err != nil) != old {
-				t.Errorf("with an older member: %t, got %v", old, err)
-			}
-		}
-	})
-}

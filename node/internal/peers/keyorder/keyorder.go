@@ -33,9 +33,6 @@ type Gate struct {
 // MayAccept implements ordering.Peers.
 func (g Gate) MayAccept(ctx context.Context, j *job.Job) (ordering.Span, error) {
 	found, err := g.find(ctx, keylookup.OrderQuery{Key: j.Request.OrderHash()})
-	if err == nil && g.Members != nil {
-		_, err = g.Members.CheckOrderSupport()
-	}
 	return found.Span, err
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"github.com/valkey-io/valkey-go"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/oldnodes"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -91,27 +90,14 @@ func (c codec) encode(op string, h store.Handed, s stamp) (w write, err error) {
 		hash := j.Request.Key().Hash()
 		w.key = hex.EncodeToString(hash[:16])
 	}
-	if w.job, err = c.marshal(j.ID, "job", hideFromOlderNodes(j)); err == nil && hasPayload(h) {
+	if w.job, err = c.marshal(j.ID, "job", j); err == nil && hasPayload(h) {
 		w.payload, err = c.seal(j.ID, "payload", h.Payload)
 	}
 	return w, err
 }
 
-// arrayOfOne is the first byte of a CBOR array with one element.
+// arrayOfOne is the first byte of a CBOR array with one element. Releases up to v0.10.0 wrap some jobs in one or two such arrays.
 const arrayOfOne = 0x81
-
-// hideFromOlderNodes returns the value to encode for a job. A v0.3.0 node ignores unknown fields, so it would adopt a job without
-// its webhook headers or its batch. Such a job is wrapped in an array, which that node reports as unreadable and leaves in Valkey.
-// A job with an order key is wrapped twice, because later releases without order keys remove one array.
-func hideFromOlderNodes(j *job.Job) any {
-	if j.Request.Ordered() {
-		return [1][1]*job.Job{{j}}
-	}
-	if oldnodes.CannotKeep(j) {
-		return [1]*job.Job{j}
-	}
-	return j
-}
 
 // hasPayload reports whether the store keeps a whole response body for the job's webhook.
 func hasPayload(h store.Handed) bool {

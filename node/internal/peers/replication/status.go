@@ -118,7 +118,7 @@ func (r *Replicator) registerMetrics() {
 		Name: "aquifer_replication_jobs_without_copy", Help: "Unfinished jobs and pending webhooks that have no copy in Valkey.",
 	}, func() float64 { return float64(r.withoutCopy()) })
 	with.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "aquifer_replication_unreadable_copies", Help: "Copies that the node cannot adopt, because it cannot decrypt or decode them.",
+		Name: "aquifer_replication_unreadable_copies", Help: "Copies of jobs in Valkey that the node cannot restore, because it cannot decrypt or decode them.",
 	}, func() float64 { return float64(r.unreadableCopies()) })
 	with.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "aquifer_replication_valkey_memory_ratio",
@@ -130,9 +130,9 @@ func (r *Replicator) registerMetrics() {
 		return 0
 	})
 	with.NewCounterFunc(prometheus.CounterOpts{
-		Name: "aquifer_replication_adopted_total", Help: "Unfinished jobs and pending webhooks that the node has restored from their copies.",
+		Name: "aquifer_replication_adopted_total", Help: "Unfinished jobs and pending webhooks that the node has restored from their copies in Valkey.",
 	}, func() float64 { return float64(r.adopted.Load()) })
 	with.NewCounterFunc(prometheus.CounterOpts{
-		Name: "aquifer_replication_dropped_total", Help: "Jobs that the node has dropped, because another node had taken them over or their copies had ended.",
+		Name: "aquifer_replication_dropped_total", Help: "Jobs that the node has dropped, because another node has taken them over or their copies in Valkey have ended.",
 	}, func() float64 { return float64(r.dropped.Load()) })
 }

@@ -25,8 +25,8 @@ func Register(r prometheus.Registerer, s Source, own ...prometheus.Collector) (u
 		return func() {}, nil
 	}
 	all := append(own,
-		Counter("aquifer_store_batches_total", "Batches committed to the store.", s.Batches),
-		Counter("aquifer_store_changes_total", "Changes committed to the store. A batch holds one or more.", s.Changes),
+		Counter("aquifer_store_batches_total", "Write batches committed to the store.", s.Batches),
+		Counter("aquifer_store_changes_total", "Changes committed to the store. A write batch holds one or more.", s.Changes),
 		Counter("aquifer_store_corrupt_records_total", "Corrupt records found. They are logged and skipped, but not deleted.", s.Corrupt),
 		gauge("aquifer_wal_sync_lag_seconds", "Age of the oldest acknowledged write that is not yet synced to disk.",
 			func() float64 { return s.Usage().SyncLag.Seconds() }),

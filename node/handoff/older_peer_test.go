@@ -1,0 +1,84 @@
+package handoff_test
+
+import (
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// withoutCost rejects a batch as a release would that lacked the field Cost.
+type withoutCost struct{ *world }
+
+func (w withoutCost) RoundTrip(r *http.Request) (*http.Response, error) {
+	var batch struct {
+		Work []store.Handed `cbor:"2,keyasint"`
+	}
+	text, _ := r.GetBody()
+	dec, _ := cbor.DecOptions{UTF8: cbor.UTF8DecodeInvalid}.DecMode()
+	if err := dec.NewDecoder(text).Decode(&batch); err != nil {
+		return nil, err
+	}
+	for _, h := range batch.Work {
+		if h.Job.Request.Cost != 0 {
+			got := httptest.NewRecorder()
+			http.Error(got, `{"error":"the batch cannot be read: cbor: found unknown field at map element index 7"}`, http.StatusBadRequest)
+			return got.Result(), nil
+		}
+	}
+	return w.world.RoundTrip(r)
+}
+
+func TestJobWithAnUnknownFieldStaysWholeAndTheOthersMoveWhole(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newWorld(t, "a", "b")
+		a, costly, urgent := w.nodes["a"], w.job("u"), w.job("u")
+		costly.Request.Cost, costly.Request.Priority, urgent.Request.Priority = 2.5, job.PriorityHigh, job.PriorityHigh
+		for _, j := range []*job.Job{costly, urgent} {
+			_, err := a.Insert(t.Context(), j, store.Default)
+			a.ok(err)
+		}
+		a.add("u", 9)
+		var log strings.Builder
+		a.giver.Transport, a.giver.Logger = withoutCost{w}, slog.New(slog.NewTextHandler(&log, nil))
+		w.want(a.drain(time.Minute), handoff.Report{Handed: 10, Left: 1})
+		for id, j := range map[string]*job.Job{"a": costly, "b": urgent} {
+			got, err := w.nodes[id].Get(t.Context(), j.ID)
+			a.ok(err)
+			if !reflect.DeepEqual(got.Job.Request, j.Request) {
+				t.Errorf("%s has %+v, want %+v", id, got.Job.Request, j.Request)
+			}
+		}
+		for _, part := range []string{"stay on this node", "must be upgraded", costly.ID.String()} {
+			if !strings.Contains(log.String(), part) {
+				t.Errorf("the log lacks %q: %s", part, &log)
+			}
+		}
+	})
+}
+
+func TestFieldsThatV0100SendsAsHeadersAreStored(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newWorld(t, "b")
+		b := w.nodes["b"]
+		h := store.NewHanded(job.Snapshot{Job: w.job("u"), State: job.State{Tried: 1, Attempts: []job.Attempt{{Number: 1}}}}, nil)
+		w.want(b.post(encode(t, body{Version: 1, Work: []store.Handed{h}}), func(r *http.Request) {
+			r.Header.Set("X-Aqueduct-Confined-Jobs", "1")
+			r.Header.Set("X-Aqueduct-Wait-Reasons", "AAE=")
+		}).Code, http.StatusOK)
+		got, err := b.Get(t.Context(), h.Job.ID)
+		b.ok(err)
+		w.want(got.Job.Request.Confined, true)
+		w.want(got.State.Attempts[0].WaitReason, waitreason.Reason(1))
+	})
+}
