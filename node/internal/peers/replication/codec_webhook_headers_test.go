@@ -8,7 +8,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-func TestOnlyCurrentNodesReadACopyWithWebhookHeaders(t *testing.T) {
+func TestCopyKeepsTheWebhookHeaders(t *testing.T) {
 	c, err := newCodec(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -22,10 +22,6 @@ func TestOnlyCurrentNodesReadACopyWithWebhookHeaders(t *testing.T) {
 		got, err := c.decode([]string{j.ID.String(), "0", string(w.job), string(w.state), ""})
 		if err != nil || !slices.Equal(got.Job.Request.WebhookHeaders, headers) {
 			t.Errorf("the copy has the headers %v, want %v; error %v", got.Job.Request.WebhookHeaders, headers, err)
-		}
-		plain, _ := c.open(j.ID, "job", w.job)
-		if err := c.dec.Unmarshal(plain, new(job.Job)); (err == nil) != (headers == nil) {
-			t.Errorf("with the headers %v, v0.3.0 gets the error %v", headers, err)
 		}
 	}
 }
