@@ -13,7 +13,7 @@ import (
 type Standing struct {
 	Position int           // 1 is next in its queue
 	ETA      time.Duration // estimated time until dispatch
-	For      string        // the reason, shown as waiting.for; see docs/guides/jobs.md
+	For      string        // the reason, shown as waiting.for; see docs/guides/results.md
 	Since    time.Time     // zero if not known
 	Held     hold.Period   // zero unless the target is down
 }

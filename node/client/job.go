@@ -62,7 +62,7 @@ func (j *Job) valid() bool { return j.JobID != "" }
 
 // Waiting explains why a job waits and when it may run.
 type Waiting struct {
-	For      string `json:"for"`               // the reason; see docs/guides/jobs.md
+	For      string `json:"for"`               // the reason; see docs/guides/results.md
 	Position int    `json:"position,omitzero"` // 1 is next; 0 while the job is not in its queue
 	ETAMS    int64  `json:"eta_ms"`            // estimated time until dispatch; 0 if there is no estimate
 	Since    int64  `json:"since"`             // Unix ms

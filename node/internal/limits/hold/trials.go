@@ -63,6 +63,7 @@ func (o *Outage[T]) plan(w *Work, now time.Time) (due time.Time, trialOf *scope)
 	return due, trialOf
 }
 
+// nextTrial returns when the next trial is due. One that hangs delays the next by at most maxGap.
 func (s *scope) nextTrial() time.Time {
 	if !s.startedAt.IsZero() {
 		return earlier(s.startedAt.Add(maxGap), s.seemsUpAt())
