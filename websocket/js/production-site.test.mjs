@@ -48,7 +48,7 @@ test("the console names an unlisted stream once", async (t) => {
   readPaths({ paths: "/chat", exclude: "/quiet" });
   const f = openPage(t);
   const info = t.mock.method(console, "info", () => {});
-  for (const [path, type] of [["/feed", "text/event-stream"], ["/feed?again", "text/event-stream"], ["/quiet", "text/event-stream"], ["/save", "text/html"]]) {
+  for (const [path, type] of [["/feed", "text/event-stream"], ["/feed?again", "text/event-stream"], ["/quiet", "text/event-stream"], ["/form", "text/html"]]) {
     f.on.request = (call) => Object.defineProperty(call.respond(200, { "content-type": type }).response, "type", { value: "basic" });
     await replayFetch(path, POST);
   }
