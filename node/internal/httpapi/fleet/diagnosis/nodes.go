@@ -57,7 +57,7 @@ func (d *diagnosis) checkValkey() {
 func (d *diagnosis) checkNodes() {
 	notReady := filter(d.Nodes, func(n Node) bool { return n.state() == unready && !n.lacksValkey() })
 	for reason, nodes := range groups(notReady, func(n Node) string { return n.NotReady }) {
-		d.Faultf("%s cannot take work: %s. If that lasts beyond a start, see the log there.", ids(nodes), reason)
+		d.Faultf("%s cannot take work: %s. Unless the node is still starting, see its log.", ids(nodes), reason)
 	}
 	if nodes := filter(d.Nodes, func(n Node) bool { return n.StoreFull && n.NotReady == "" }); len(nodes) > 0 {
 		d.Faultf("The store of %s is full, so new jobs get 429 there. Enlarge the volume, raise AQUIFER_DB_MAX_BYTES, or lower the retention.",
