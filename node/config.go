@@ -254,7 +254,7 @@ type PacingConfig struct {
 	HintTTLSeconds        int    `env:"AQUIFER_HINT_TTL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"86400" doc:"How long a limit from a target's response headers stays in effect after the target last sent it. A higher value protects the target longer, but also keeps an outdated limit longer."`
 	IdleTimeoutSeconds    int    `env:"AQUIFER_IDLE_TIMEOUT_SECONDS" envDefault:"300" unit:"s" min:"1" max:"86400" doc:"How long a target must have had no work to count as idle. Slow start, if enabled, applies again to an idle target."`
 	MaxPendingPerUpstream int    `env:"AQUIFER_MAX_PENDING_PER_UPSTREAM" envDefault:"10000" unit:"jobs" min:"0" doc:"Unfinished jobs per target above which new jobs are rejected. Tenants share the limit fairly, and tenants with short queues are admitted up to 125% of it. A target can set its own limit with X-Aqueduct-Max-Backlog. 0 turns the check off."`
-	MaxPendingWebhooks    int    `env:"AQUIFER_MAX_PENDING_WEBHOOKS_PER_USER" envDefault:"1000" unit:"deliveries" min:"0" doc:"Undelivered webhooks per user above which a growing share of the user's new jobs is rejected. It applies only while other tenants have work on the node. 0 turns the check off."`
+	MaxPendingWebhooks    int    `env:"AQUIFER_MAX_PENDING_WEBHOOKS_PER_USER" envDefault:"1000" unit:"deliveries" min:"0" doc:"Undelivered webhooks per user above which a growing share of the user's new jobs with a webhook is rejected. It applies only while other tenants have work on the node. 0 turns the check off."`
 	TenantLabels          bool   `env:"AQUIFER_METRICS_TENANT_LABELS" envDefault:"false" doc:"Adds per-tenant metrics, for at most 1,000 tenants."`
 }
 
