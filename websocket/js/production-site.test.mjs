@@ -203,3 +203,17 @@ test("a save may finish in the back/forward cache", async (t) => {
   await f.assertClean();
   assert.deepEqual([f.result, f.cancel], ["200 ", []]);
 });
+
+test("after its timeout, a front door may reject resumes for a while, but a dead node's 502 reaches the page soon", async (t) => {
+  for (const [status, want] of [[504, "200 done"], [502, "502 error"]]) {
+    const f = send(t);
+    f.on.resume = pendingAt("n1");
+    await f.pass(60_000);
+    f.on.resume = (call) => call.respond(502);
+    f.first.respond(status).write("error").end();
+    await f.pass(10_000);
+    f.on.resume = (call) => call.keep().write("done").end();
+    await f.pass(1000);
+    assert.equal(f.result, want);
+  }
+});

@@ -61,9 +61,9 @@ export class ResumePolicy {
 
   /**
    * @param {number} status The result of StreamHandle.statusOf.
-   * @param {{ failed: boolean, nodeKnown: boolean }} connection
+   * @param {{ failed: boolean, nodeKnown: boolean, nodeLikelyAlive: boolean }} connection
    */
-  responded(status, { failed, nodeKnown }) {
+  responded(status, { failed, nodeKnown, nodeLikelyAlive }) {
     const spentTwice = this.#secretWasSpent;
     this.#secretWasSpent = status === 403;
     this.#outage = undefined;
@@ -76,7 +76,7 @@ export class ResumePolicy {
     if (status === 200) this.#resumedAt = Date.now();
     if (status === 200 || !failed) return this.nextSilence();
     if (status === 409 || status === 410 || (status === 404 && !nodeKnown)) return undefined;
-    if (status !== 202) return this.#missed(status === GATEWAY_ERROR && nodeKnown ? MAX_GATEWAY_ERRORS : MAX_MISSES);
+    if (status !== 202) return this.#missed(status === GATEWAY_ERROR && (nodeKnown || nodeLikelyAlive) ? MAX_GATEWAY_ERRORS : MAX_MISSES);
     this.#misses = 0;
     return RETRY_MS;
   }

@@ -215,7 +215,9 @@ export class ResumingReader {
       } else if (status === 410 && this.#body) {
         break; // nothing else ends a connection that is only silent
       } else {
-        delay = policy.responded(status, { failed: !pending, nodeKnown: Boolean(this.#handle.state.node) });
+        // After a timeout, nginx avoids that node for 10 s. A 502 more likely means that the node has died.
+        const nodeLikelyAlive = this.#confirmed && this.#frontDoorError?.status !== 502;
+        delay = policy.responded(status, { failed: !pending, nodeKnown: Boolean(this.#handle.state.node), nodeLikelyAlive });
       }
       reachable = status !== undefined;
       if (response) {

@@ -1861,9 +1861,9 @@ var ResumePolicy = class {
   }
   /**
    * @param {number} status The result of StreamHandle.statusOf.
-   * @param {{ failed: boolean, nodeKnown: boolean }} connection
+   * @param {{ failed: boolean, nodeKnown: boolean, nodeLikelyAlive: boolean }} connection
    */
-  responded(status, { failed, nodeKnown }) {
+  responded(status, { failed, nodeKnown, nodeLikelyAlive }) {
     const spentTwice = this.#secretWasSpent;
     this.#secretWasSpent = status === 403;
     this.#outage = void 0;
@@ -1876,7 +1876,7 @@ var ResumePolicy = class {
     if (status === 200) this.#resumedAt = Date.now();
     if (status === 200 || !failed) return this.nextSilence();
     if (status === 409 || status === 410 || status === 404 && !nodeKnown) return void 0;
-    if (status !== 202) return this.#missed(status === GATEWAY_ERROR && nodeKnown ? MAX_GATEWAY_ERRORS : MAX_MISSES);
+    if (status !== 202) return this.#missed(status === GATEWAY_ERROR && (nodeKnown || nodeLikelyAlive) ? MAX_GATEWAY_ERRORS : MAX_MISSES);
     this.#misses = 0;
     return RETRY_MS;
   }
@@ -2076,7 +2076,8 @@ var ResumingReader = class _ResumingReader {
       } else if (status === 410 && this.#body) {
         break;
       } else {
-        delay = policy.responded(status, { failed: !pending, nodeKnown: Boolean(this.#handle.state.node) });
+        const nodeLikelyAlive = this.#confirmed && this.#frontDoorError?.status !== 502;
+        delay = policy.responded(status, { failed: !pending, nodeKnown: Boolean(this.#handle.state.node), nodeLikelyAlive });
       }
       reachable = status !== void 0;
       if (response) {

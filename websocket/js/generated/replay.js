@@ -292,11 +292,11 @@ Date.now(),RETRY_MS))}nextSilence(){const first=this.#unconfirmed?UNCONFIRMED_MS
 this.#silences=0;if(this.#unconfirmed)this.#deadline=Date.now()+UNCONFIRMED_MS.patience;this.#secretWasSpent=false;if(this.#resumedAt!==void 0&&Date.now()-this.#resumedAt<
 RETRY_MS)return this.#missed();this.#misses=0;return 0}unreachable(){const now=Date.now();const{since=now,last=now,attempts=0}=this.#outage??{};this.#outage={since,
 last:now,attempts:now-last>SLEEP_MS?1:attempts+1};this.#secretWasSpent=false;this.#misses=0;if(now>=this.#deadline)return void 0;return now-since>=HOLD_MS&&this.#outage.
-attempts>=MIN_ATTEMPTS?void 0:RETRY_MS}responded(status,{failed,nodeKnown}){const spentTwice=this.#secretWasSpent;this.#secretWasSpent=status===403;this.#outage=
-void 0;if(this.#unconfirmed&&CONFIRMING.includes(status)){this.#unconfirmed=false;this.#deadline=Number.POSITIVE_INFINITY;this.#silences=0}if(status===403)return spentTwice?
-void 0:0;if(status===200)this.#resumedAt=Date.now();if(status===200||!failed)return this.nextSilence();if(status===409||status===410||status===404&&!nodeKnown)return void 0;
-if(status!==202)return this.#missed(status===GATEWAY_ERROR&&nodeKnown?MAX_GATEWAY_ERRORS:MAX_MISSES);this.#misses=0;return RETRY_MS}#missed(limit=MAX_MISSES){return++this.#misses<
-limit?RETRY_MS:void 0}};var OFFLINE_FAILURE_MS=300;var MIN_WAIT_MS=1e3;var STREAM_WAKE_EVENTS=[...WAKE_EVENTS,"resume"];var FRONT_DOOR_GAVE_UP=[502,504,524];var ResumingReader=class _ResumingReader{static#active=new Map;error;#handle;#signal;#lifetime=new AbortController;#connection=new AbortController;#body;#offset=0;#padding=0;#sentRequest=false;#ordinary;#confirmed=false;#failedAtOnce=false;#frontDoorError;#needsResume=false;#cached;constructor(handle,signal,ordinary=false){
+attempts>=MIN_ATTEMPTS?void 0:RETRY_MS}responded(status,{failed,nodeKnown,nodeLikelyAlive}){const spentTwice=this.#secretWasSpent;this.#secretWasSpent=status===
+403;this.#outage=void 0;if(this.#unconfirmed&&CONFIRMING.includes(status)){this.#unconfirmed=false;this.#deadline=Number.POSITIVE_INFINITY;this.#silences=0}if(status===
+403)return spentTwice?void 0:0;if(status===200)this.#resumedAt=Date.now();if(status===200||!failed)return this.nextSilence();if(status===409||status===410||status===
+404&&!nodeKnown)return void 0;if(status!==202)return this.#missed(status===GATEWAY_ERROR&&(nodeKnown||nodeLikelyAlive)?MAX_GATEWAY_ERRORS:MAX_MISSES);this.#misses=
+0;return RETRY_MS}#missed(limit=MAX_MISSES){return++this.#misses<limit?RETRY_MS:void 0}};var OFFLINE_FAILURE_MS=300;var MIN_WAIT_MS=1e3;var STREAM_WAKE_EVENTS=[...WAKE_EVENTS,"resume"];var FRONT_DOOR_GAVE_UP=[502,504,524];var ResumingReader=class _ResumingReader{static#active=new Map;error;#handle;#signal;#lifetime=new AbortController;#connection=new AbortController;#body;#offset=0;#padding=0;#sentRequest=false;#ordinary;#confirmed=false;#failedAtOnce=false;#frontDoorError;#needsResume=false;#cached;constructor(handle,signal,ordinary=false){
 this.#ordinary=ordinary;this.#handle=handle;this.#signal=signal;const earlier=_ResumingReader.#active.get(handle.state.id);if(earlier)earlier.#disconnect(new DOMException(
 "resumeAnswer has taken over the response","AbortError"));_ResumingReader.#active.set(handle.state.id,this);signal?.addEventListener("abort",this.#onAbort);for(const listener of this.#pageHideListeners)
 globalThis.addEventListener?.("pagehide",listener)}async open(send){const progress=await this.#await(send?this.#request(send):Promise.resolve({error:connectionLost()}));
@@ -319,20 +319,21 @@ this.#padding-=received.length-chunk.length;if(chunk.length>0)return{chunk}}}cat
 !this.#body);let delay=policy.nextSilence();let failure;let reachable=true;while(delay!==void 0){const outcome=await this.#race([pending],delay)??await this.#resume(
 pending,policy.timeout);const{status,response}=outcome;if("error"in outcome){failure??=outcome.error;pending=void 0;delay=policy.connectionFailed()}else if(!("s\
 tatus"in outcome)||response&&!this.#body){return outcome}else if(this.#frontDoorError&&!this.#confirmed){break}else if(status===void 0){delay=this.#failedAtOnce?
-void 0:policy.unreachable()}else if(status===410&&this.#body){break}else{delay=policy.responded(status,{failed:!pending,nodeKnown:Boolean(this.#handle.state.node)})}
-reachable=status!==void 0;if(response){this.#useBody(response);pending=this.#readConnection()}if(pending)delay??=policy.nextSilence()}if(this.#frontDoorError&&!this.#body)
-return{response:this.#frontDoorError};this.#disconnect(failure??connectionLost());this.#handle.forget();if(this.#handle.state.node)this.#handle.cancel();else if(!reachable&&
-this.#sentRequest)this.#handle.cancelUnconfirmed();throw this.error}async#resume(pending,timeout){if(this.#cached)await this.#cached;let unused=new AbortController;
-try{const attempt=this.#handle.resume(this.#offset,unused.signal).then(resumed=>resumed&&{resumed});const outcome=await this.#race([pending,attempt],timeout);if(!outcome||
-!("resumed"in outcome))return outcome??{status:void 0};const status=this.#handle.statusOf(outcome.resumed);this.#failedAtOnce=false;this.#confirmed||=CONFIRMING.
-includes(status);if(status===200||status===202)this.#needsResume=false;if(status!==200)return{status};[this.#connection,unused]=[unused,this.#connection];return{
-status,response:outcome.resumed}}finally{unused.abort()}}async#race(promises,timeout){const{signal}=this.#lifetime;signal.throwIfAborted();if(timeout===0)return void 0;
-const start=Date.now();let expire=()=>{};const expired=new Promise(resolve=>{expire=()=>resolve(void 0)});let timer=setTimeout(expire,timeout);const wake=({type})=>{
-if(type==="visibilitychange"&&globalThis.document?.hidden)return;clearTimeout(timer);timer=setTimeout(expire,Math.max(0,start+MIN_WAIT_MS-Date.now()))};signal.addEventListener(
-"abort",expire);for(const type of STREAM_WAKE_EVENTS)globalThis.addEventListener?.(type,wake,true);const result=await Promise.race([...promises.filter(Boolean),
-expired]);clearTimeout(timer);signal.removeEventListener("abort",expire);for(const type of STREAM_WAKE_EVENTS)globalThis.removeEventListener?.(type,wake,true);signal.
-throwIfAborted();return result}};function connectionLost(){return new TypeError("Failed to fetch")}function eitherSignal(controller,signal){if(signal&&AbortSignal.
-any)return AbortSignal.any([signal,controller.signal]);signal?.addEventListener("abort",()=>controller.abort(signal.reason),{once:true});return controller.signal}var READ_AHEAD_BYTES=64<<10;var BODY_METHODS=["arrayBuffer","blob","bytes","formData","json","text"];function pageResponse(reader,{response,kept},url,init){const headers=new Headers(
+void 0:policy.unreachable()}else if(status===410&&this.#body){break}else{const nodeLikelyAlive=this.#confirmed&&this.#frontDoorError?.status!==502;delay=policy.
+responded(status,{failed:!pending,nodeKnown:Boolean(this.#handle.state.node),nodeLikelyAlive})}reachable=status!==void 0;if(response){this.#useBody(response);pending=
+this.#readConnection()}if(pending)delay??=policy.nextSilence()}if(this.#frontDoorError&&!this.#body)return{response:this.#frontDoorError};this.#disconnect(failure??
+connectionLost());this.#handle.forget();if(this.#handle.state.node)this.#handle.cancel();else if(!reachable&&this.#sentRequest)this.#handle.cancelUnconfirmed();
+throw this.error}async#resume(pending,timeout){if(this.#cached)await this.#cached;let unused=new AbortController;try{const attempt=this.#handle.resume(this.#offset,
+unused.signal).then(resumed=>resumed&&{resumed});const outcome=await this.#race([pending,attempt],timeout);if(!outcome||!("resumed"in outcome))return outcome??{
+status:void 0};const status=this.#handle.statusOf(outcome.resumed);this.#failedAtOnce=false;this.#confirmed||=CONFIRMING.includes(status);if(status===200||status===
+202)this.#needsResume=false;if(status!==200)return{status};[this.#connection,unused]=[unused,this.#connection];return{status,response:outcome.resumed}}finally{unused.
+abort()}}async#race(promises,timeout){const{signal}=this.#lifetime;signal.throwIfAborted();if(timeout===0)return void 0;const start=Date.now();let expire=()=>{};
+const expired=new Promise(resolve=>{expire=()=>resolve(void 0)});let timer=setTimeout(expire,timeout);const wake=({type})=>{if(type==="visibilitychange"&&globalThis.
+document?.hidden)return;clearTimeout(timer);timer=setTimeout(expire,Math.max(0,start+MIN_WAIT_MS-Date.now()))};signal.addEventListener("abort",expire);for(const type of STREAM_WAKE_EVENTS)
+globalThis.addEventListener?.(type,wake,true);const result=await Promise.race([...promises.filter(Boolean),expired]);clearTimeout(timer);signal.removeEventListener(
+"abort",expire);for(const type of STREAM_WAKE_EVENTS)globalThis.removeEventListener?.(type,wake,true);signal.throwIfAborted();return result}};function connectionLost(){
+return new TypeError("Failed to fetch")}function eitherSignal(controller,signal){if(signal&&AbortSignal.any)return AbortSignal.any([signal,controller.signal]);signal?.
+addEventListener("abort",()=>controller.abort(signal.reason),{once:true});return controller.signal}var READ_AHEAD_BYTES=64<<10;var BODY_METHODS=["arrayBuffer","blob","bytes","formData","json","text"];function pageResponse(reader,{response,kept},url,init){const headers=new Headers(
 [...response.headers].filter(([name])=>!name.startsWith(STREAM_HEADER)));const fields={headers,url:response.url.replace(/[?&]aqueduct_stream=[0-9a-f]{32}&?$/,"")};
 if(!kept)return withFields(response,fields);let{status,statusText,redirected,type}=response;const original=response.headers.get(`${STREAM_HEADER}-original`);if(original){
 for(const[name,value]of new URLSearchParams(original)){if(name==="status")status=Number(value);else if(value)headers.set(name,value);else headers.delete(name)}if(status!==
