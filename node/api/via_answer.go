@@ -42,6 +42,9 @@ func (h *handler) runAnswer(
 	attached, detach := attach(a, w, r)
 	defer detach(false)
 	defer func() { a.End(err) }()
+	if client.Transfer.Upload != nil {
+		a.SetUpload(client.Transfer.Upload.Incomplete)
+	}
 	defer context.AfterFunc(r.Context(), func() {
 		if client.Transfer.Upload.Incomplete() {
 			a.Cancel()

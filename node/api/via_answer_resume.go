@@ -94,6 +94,9 @@ func (h *handler) resumeAnswer(w http.ResponseWriter, r *http.Request) int {
 		return http.StatusOK
 	case errors.Is(err, answers.ErrPending):
 		w.Header().Set(answers.PendingHeader, h.Via.Answers().Node())
+		if a.Waiting() {
+			w.Header().Set(answers.WaitingHeader, "true")
+		}
 		w.WriteHeader(http.StatusAccepted)
 		return http.StatusAccepted
 	case errors.Is(err, errAnswerBroke):

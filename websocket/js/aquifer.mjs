@@ -37,6 +37,8 @@ const REFUSAL_MS = { login: 0, withoutNode: 10_000, withNode: 30_000 };
 const SUCCESSOR_MS = { limit: 3000, forwarding: 250 };
 const PROBE_TIMEOUT_MS = 5000;
 const SCRIPT_PATH = "/.aquifer/replay.js";
+// A script of the type module is no currentScript.
+const SCRIPT_TAG = Object(globalThis.document?.currentScript ?? globalThis.document?.querySelector?.(`script[src*="${SCRIPT_PATH}"]`));
 const SITE_FOLDER = siteFolder();
 const UNLOAD_EVENTS = ["beforeunload", "pagehide"];
 // A longer time between two failures means that the device has slept. Its network then needs a few attempts to return.
@@ -1468,8 +1470,7 @@ function withParameters({ href }, parameters) {
 
 /** Returns the path under which a front door serves the site, such as "/app", if the script's own URL shows one. */
 function siteFolder() {
-  const { src = "" } = Object(globalThis.document?.currentScript);
-  const { origin, pathname } = new URL(src || "about:blank");
+  const { origin, pathname } = new URL(SCRIPT_TAG.src || "about:blank");
   return origin === globalThis.location?.origin && pathname.endsWith(SCRIPT_PATH) ? pathname.slice(0, -SCRIPT_PATH.length) : "";
 }
 
@@ -1683,5 +1684,5 @@ function randomUuid() {
 
 // These are for the other files of this folder, and may change in any release.
 export { eventHandler, MIN_ATTEMPTS, queueTask, randomId, SLEEP_MS, setEventHandler, WAKE_EVENTS, withParameters };
-export { closeEvent, HAS_FALLBACK, HEARTBEATS, NativeWebSocket, NoSessionError, protocolList, SITE_FOLDER };
+export { closeEvent, HAS_FALLBACK, HEARTBEATS, NativeWebSocket, NoSessionError, protocolList, SCRIPT_TAG, SITE_FOLDER };
 export { SocketBase, StandIn, SUBPROTOCOL, siteUrl, UNSENT };

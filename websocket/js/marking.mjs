@@ -44,7 +44,7 @@ export function mayMarkUrl(url, named = false) {
  */
 export function requestToMark(input, init) {
   // A service worker may keep it for later, and recognizes it by its URL.
-  if (globalThis.navigator?.onLine === false) return undefined;
+  if (globalThis.navigator?.onLine === false && !init?.replayName) return undefined;
   try {
     // Unlike instanceof, the tag also identifies a Request of another frame.
     const request = Object.prototype.toString.call(input) === "[object Request]" ? /** @type {Request} */ (input) : undefined;

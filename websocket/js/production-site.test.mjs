@@ -35,6 +35,7 @@ test("data-paths limits the marks, and only an unlisted POST is ordinary", (t) =
     [listed, "/save", { replayName: "a" }, "ID"],
     [listed, "/chat/admin", {}, undefined],
     [listed, "/chat/admin", { replayName: "a" }, undefined],
+    [{ paths: "/gespräch" }, "/gespräch", {}, "ID"],
     [{ paths: "" }, "/chat", {}, undefined],
   ]) {
     readPaths(dataset);
@@ -55,12 +56,14 @@ test("the console names an unlisted stream once", async (t) => {
   assert.deepEqual(info.mock.calls.map((call) => call.arguments[0].split(" has ")[0]), ["Aquifer: the stream at /feed"]);
 });
 
-test("a request that begins offline gets no mark", (t) => {
+test("a request that begins offline gets no mark, unless it has a name", (t) => {
   readPaths({});
   const f = openPage(t);
   navigator.onLine = false;
   for (const init of [POST, STREAM]) replayFetch("/save", init);
   assert.deepEqual(f.request.map(({ url }) => url.href), ["https://site/save", "https://site/save"]);
+  replayFetch("/save", { ...POST, replayName: "a" }); // a site on this machine works offline
+  assert.ok(f.request[2].id);
 });
 
 for (const [name, network] of [["rejects", unreachable], ["swallows", () => {}]]) {
@@ -178,30 +181,27 @@ test("the site's own error reaches the page without a check", async (t) => {
   assert.deepEqual([f.result, f.resume], ["504 database", []]);
 });
 
-for (const [when, headersFirst] of [["during the answer", true], ["before the headers", false]]) {
-  test(`a page that enters the back/forward cache ${when} delays the cancellation, and resumes when it returns`, async (t) => {
-    const f = send(t, { paths: "/save" });
-    const begin = () => f.first.keep().write("a");
-    if (headersFirst) begin();
-    await f.pass();
-    f.dispatch("pagehide", { persisted: true });
-    await f.pass(5000);
-    assert.deepEqual([f.cancel.map(({ query, init }) => [query.delay, init.keepalive]), f.resume], [[["30", true]], []]);
-    assert.equal(f.first.init.signal.aborted, headersFirst);
-    f.on.resume = (call) => (call.secret === f.cancel[0].secret ? call.echo(403) : call.keep().write("ab".slice(call.query.offset)).end());
-    f.dispatch("pageshow");
-    if (!headersFirst) begin();
-    await f.assertClean();
-    assert.deepEqual([f.result, f.resume.length], ["200 ab", 2]);
-  });
-}
-
-test("a save may finish in the back/forward cache", async (t) => {
+test("a page that enters the back/forward cache delays the cancellation, and resumes when it returns", async (t) => {
   const f = send(t);
+  f.first.keep().write("a");
+  await f.pass();
   f.dispatch("pagehide", { persisted: true });
-  f.first.echo(200).end();
+  await f.pass(5000);
+  assert.deepEqual([f.cancel.map(({ query, init }) => [query.delay, init.keepalive]), f.resume], [[["30", true]], []]);
+  f.on.resume = (call) => (call.secret === f.cancel[0].secret ? call.echo(403) : call.keep().write("ab".slice(call.query.offset)).end());
+  f.dispatch("pageshow");
   await f.assertClean();
-  assert.deepEqual([f.result, f.cancel], ["200 ", []]);
+  assert.deepEqual([f.result, f.resume.length], ["200 ab", 2]);
+});
+
+test("a request without a response may finish in the back/forward cache", async (t) => {
+  for (const dataset of [{}, { paths: "/save" }]) {
+    const f = send(t, dataset);
+    f.dispatch("pagehide", { persisted: true });
+    f.first.echo(200).end();
+    await f.assertClean();
+    assert.deepEqual([f.result, f.cancel], ["200 ", []]);
+  }
 });
 
 test("after its timeout, a front door may reject resumes for a while, but a dead node's 502 reaches the page soon", async (t) => {
@@ -216,4 +216,47 @@ test("after its timeout, a front door may reject resumes for a while, but a dead
     await f.pass(1000);
     assert.equal(f.result, want);
   }
+});
+
+test("a request that still uploads or waits in the queue fails soon", async (t) => {
+  const f = send(t);
+  f.on.resume = (call) => call.echo(202, { "x-aqueduct-stream-waiting": "true" });
+  await f.pass(5000);
+  f.on.resume = unreachable;
+  f.first.fail();
+  await f.pass(15_000);
+  assert.equal(f.result, RESET);
+  await f.assertClean();
+});
+
+test("a front door's page for the site's own error stays", async (t) => {
+  const f = send(t);
+  f.on.resume = (call) => call.keep({ "x-aqueduct-stream-original": "status=502" }).write("stack trace").end();
+  f.first.respond(502).write("sorry").end();
+  await f.assertClean();
+  assert.equal(f.result, "502 sorry");
+});
+
+test("a Stop before the headers also reaches the node of a browser's repeat", async (t) => {
+  const f = send(t);
+  f.on.resume = pendingAt("n0");
+  await f.pass(15_000);
+  f.stop.abort();
+  await f.assertClean();
+  const knowsFirstSecret = ({ secret }) => secret.split(",").includes(f.resume[0].secret);
+  assert.deepEqual(f.resume.map(({ query }) => query.node), [undefined, "n0"]);
+  assert.deepEqual(f.cancel.map((call) => [call.query.node, knowsFirstSecret(call)]), [["n0", false], [undefined, true]]);
+});
+
+test("a request that has left the node that confirmed it resumes with its first secret", async (t) => {
+  const f = send(t);
+  f.on.resume = pendingAt("n0");
+  await f.pass(2000);
+  f.on.resume = (call) => {
+    if (call.query.node === "n0") return call.echo(410);
+    return call.secret === f.resume[0].secret ? call.keep().write("done").end() : call.echo(403);
+  };
+  f.first.fail();
+  await f.assertClean();
+  assert.equal(f.result, "200 done");
 });

@@ -1,7 +1,7 @@
 // Replaces a page's WebSocket, fetch and EventSource. A node serves this file, bundled with its imports, as /.aquifer/replay.js.
 
 import { closeEvent, HAS_FALLBACK, NativeWebSocket, NoSessionError, protocolList, ResumingWebSocket } from "./aquifer.mjs";
-import { SocketBase, SUBPROTOCOL, siteUrl, UNSENT } from "./aquifer.mjs";
+import { SCRIPT_TAG, SocketBase, SUBPROTOCOL, siteUrl, UNSENT } from "./aquifer.mjs";
 import { ReplayEventSource } from "./event-source.mjs";
 import { replayFetch, resumeAnswer } from "./replay-fetch.mjs";
 import { EventCarrier, guardOfflineListener } from "./socket-io.mjs";
@@ -97,12 +97,13 @@ function wantsReplay(url, protocols) {
 
 // A page may have the tag twice.
 if (!("ResumingWebSocket" in globalThis)) {
-  readPaths(globalThis.document?.currentScript?.dataset ?? {});
+  readPaths(SCRIPT_TAG.dataset ?? {});
   // Wrappers copy the own properties of the class and of its prototype.
   const members = { ...Object.getOwnPropertyDescriptors(SocketBase.prototype), ...Object.getOwnPropertyDescriptors(PageSocket.prototype) };
   Object.defineProperties(PageSocket.prototype, members);
   Object.assign(PageSocket, SocketBase);
   Object.defineProperty(PageSocket, "name", { value: "WebSocket" });
+  Object.defineProperty(ResumingWebSocket, "name", { value: "ResumingWebSocket" }); // the bundler renames it
   Object.assign(globalThis, { WebSocket: PageSocket, ResumingWebSocket });
   Object.defineProperty(ReplayEventSource, "name", { value: "EventSource" });
   Object.assign(globalThis, { fetch: replayFetch, EventSource: ReplayEventSource, resumeAnswer });

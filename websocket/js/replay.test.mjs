@@ -65,6 +65,16 @@ test("data-paths leaves other sockets plain, and the console names each once", (
   assert.deepEqual(f.page.logged.map((line) => line.split(" has ")[0]), ["Aquifer: the socket at /hub"]);
 });
 
+test("a tag of the type module has its paths too", () => {
+  const tag = { dataset: { paths: "/ws" } };
+  const document = { currentScript: null, querySelector: () => tag };
+  const page = { document, location: new URL("https://site/"), URL, EventTarget, TextEncoder, console: { info() {} } };
+  page.WebSocket = class {
+    constructor(url) { this.url = url; }
+  };
+  assert.equal(runInNewContext(`${script} [new WebSocket("/hub").url, ResumingWebSocket.name].join()`, page), "/hub,ResumingWebSocket");
+});
+
 test("a Stop goes to the folder of a script from the page's own origin", (t) => {
   const code = `
     const stop = new AbortController();

@@ -1,7 +1,7 @@
 // Decides when the client tries to resume a response, and when it gives up.
 
 import { MIN_ATTEMPTS, SLEEP_MS } from "./aquifer.mjs";
-import { CONFIRMING, GATEWAY_ERROR, HOLD_MS } from "./stream-handle.mjs";
+import { GATEWAY_ERROR, HOLD_MS } from "./stream-handle.mjs";
 
 const CHECK_MS = { first: 10_000, max: 40_000 };
 // For an ordinary request that no node has confirmed: when to ask first, and how long to try after its connection has failed.
@@ -61,13 +61,13 @@ export class ResumePolicy {
 
   /**
    * @param {number} status The result of StreamHandle.statusOf.
-   * @param {{ failed: boolean, nodeKnown: boolean, nodeLikelyAlive: boolean }} connection
+   * @param {{ failed: boolean, confirmed: boolean, nodeKnown: boolean, nodeLikelyAlive: boolean }} connection
    */
-  responded(status, { failed, nodeKnown, nodeLikelyAlive }) {
+  responded(status, { failed, confirmed, nodeKnown, nodeLikelyAlive }) {
     const spentTwice = this.#secretWasSpent;
     this.#secretWasSpent = status === 403;
     this.#outage = undefined;
-    if (this.#unconfirmed && CONFIRMING.includes(status)) {
+    if (this.#unconfirmed && confirmed) {
       this.#unconfirmed = false;
       this.#deadline = Number.POSITIVE_INFINITY;
       this.#silences = 0;

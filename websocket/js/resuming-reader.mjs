@@ -2,7 +2,7 @@
 
 import { WAKE_EVENTS } from "./aquifer.mjs";
 import { ResumePolicy } from "./resume-policy.mjs";
-import { CONFIRMING, GATEWAY_ERROR, STREAM_HEADER } from "./stream-handle.mjs";
+import { GATEWAY_ERROR, STREAM_HEADER } from "./stream-handle.mjs";
 
 // A request that fails this soon has probably not left the device.
 const OFFLINE_FAILURE_MS = 300;
@@ -30,11 +30,10 @@ export class ResumingReader {
   #padding = 0; // bytes that precede the body on this connection
   #sentRequest = false;
   #ordinary;
-  #confirmed = false; // a node has had the request
+  #confirmed = false; // a node has had the request in a state that outlasts its connection
   #failedAtOnce = false;
   /** @type {Response | undefined} The page gets it unless a resume succeeds. */
   #frontDoorError;
-  #needsResume = false; // the node cancels the request without one
   /** @type {Promise<void> | undefined} Ends when the page leaves the back/forward cache. */
   #cached;
 
@@ -67,7 +66,6 @@ export class ResumingReader {
     this.#handle.update({ needsCookies: false });
     if (kept) {
       this.#useBody(response);
-      if (this.#needsResume) this.#connection.abort(connectionLost());
     } else {
       this.#detach();
       this.#handle.forget();
@@ -109,22 +107,21 @@ export class ResumingReader {
 
   #onAbort = () => this.cancel(this.#signal?.reason);
 
-  // A browser lets the requests of a page in the back/forward cache finish, so one that may be saving a form is left alone.
+  // A browser lets the requests of a page in the back/forward cache finish, so one without a response, which may be saving a form, is
+  // left alone.
   #onPageHide = (/** @type {{ persisted: boolean }} */ { persisted }) => {
     if (this.#handle.name) return;
     if (!persisted) this.#handle.cancelOnce();
-    else if (!this.#cached && (this.#body || !this.#ordinary)) this.#pause();
+    else if (this.#body && !this.#cached) this.#pause();
   };
 
-  // Closing the connection makes the reader resume when the page returns. A request without a response keeps its connection, because
-  // the node would drop it from its queue.
+  // Closing the connection makes the reader resume when the page returns.
   #pause() {
-    this.#needsResume = true;
     this.#cached = new Promise((resolve) => addEventListener("pageshow", resolve, { once: true })).then(() => {
       this.#cached = undefined;
     });
     this.#handle.cancelUnlessResumed();
-    if (this.#body) this.#connection.abort(connectionLost());
+    this.#connection.abort(connectionLost());
   }
 
   // Firefox may interrupt one listener when it closes a tab. A repeated cancellation is harmless.
@@ -208,16 +205,14 @@ export class ResumingReader {
         delay = policy.connectionFailed();
       } else if (!("status" in outcome) || (response && !this.#body)) {
         return outcome;
-      } else if (this.#frontDoorError && !this.#confirmed) {
+      } else if (this.#frontDoorError && !this.#confirmed && status !== 403) {
         break;
       } else if (status === undefined) {
         delay = this.#failedAtOnce ? undefined : policy.unreachable();
       } else if (status === 410 && this.#body) {
         break; // nothing else ends a connection that is only silent
       } else {
-        // After a timeout, nginx avoids that node for 10 s. A 502 more likely means that the node has died.
-        const nodeLikelyAlive = this.#confirmed && this.#frontDoorError?.status !== 502;
-        delay = policy.responded(status, { failed: !pending, nodeKnown: Boolean(this.#handle.state.node), nodeLikelyAlive });
+        delay = policy.responded(status, { failed: !pending, ...this.#knowledge });
       }
       reachable = status !== undefined;
       if (response) {
@@ -232,6 +227,22 @@ export class ResumingReader {
     if (this.#handle.state.node) this.#handle.cancel();
     else if (!reachable && this.#sentRequest) this.#handle.cancelUnconfirmed();
     throw this.error;
+  }
+
+  get #knowledge() {
+    // After a timeout, nginx avoids that node for 10 s. A 502 more likely means that the node has died.
+    const nodeLikelyAlive = this.#confirmed && this.#frontDoorError?.status !== 502;
+    return { confirmed: this.#confirmed, nodeKnown: Boolean(this.#handle.state.node), nodeLikelyAlive };
+  }
+
+  /**
+   * Reports whether the front door has only replaced the site's own error with its page.
+   *
+   * @param {Response} resumed
+   */
+  #isReplacedError({ headers }) {
+    const original = new URLSearchParams(headers.get(`${STREAM_HEADER}-original`) ?? "");
+    return !this.#body && Number(original.get("status")) === this.#frontDoorError?.status;
   }
 
   /**
@@ -249,10 +260,9 @@ export class ResumingReader {
       const attempt = this.#handle.resume(this.#offset, unused.signal).then((resumed) => resumed && { resumed });
       const outcome = await this.#race([pending, attempt], timeout);
       if (!outcome || !("resumed" in outcome)) return outcome ?? { status: undefined };
-      const status = this.#handle.statusOf(outcome.resumed);
+      const status = this.#isReplacedError(outcome.resumed) ? 410 : this.#handle.statusOf(outcome.resumed);
       this.#failedAtOnce = false;
-      this.#confirmed ||= CONFIRMING.includes(status);
-      if (status === 200 || status === 202) this.#needsResume = false;
+      this.#confirmed ||= status === 200 || (status === 202 && !outcome.resumed.headers.has(`${STREAM_HEADER}-waiting`));
       if (status !== 200) return { status };
       [this.#connection, unused] = [unused, this.#connection];
       return { status, response: outcome.resumed };

@@ -10,8 +10,6 @@ export const HOLD_MS = 300_000;
 const CANCEL = { timeoutMs: 5000, afterErrorMs: 1000, afterMissMs: 200, retries: 3, gatewayRetries: 8 };
 // The status of a response in which a front proxy reports that it cannot reach a node.
 export const GATEWAY_ERROR = -1;
-// The statuses of a resume that show that a node has the request.
-export const CONFIRMING = [200, 202, 403];
 // How long a page may stay in the back/forward cache before its answer is cancelled.
 const CACHED_PAGE_SECONDS = 30;
 const STORAGE_PREFIX = "aquifer.answer.";
@@ -33,7 +31,12 @@ export class StreamHandle {
 
   #name;
   #firstSecret;
-  /** @type {string | null} The node that has confirmed the request before its response. */
+  /**
+   * The node that had the request before its response. A second node may have it too, if the browser has repeated the request, or if a
+   * stopping node has passed it on. That one still expects the first secret, so the checks go only to this one.
+   *
+   * @type {string | null}
+   */
   #pendingAt = null;
   /** @type {Record<string, string>} */
   #login;
@@ -107,8 +110,7 @@ export class StreamHandle {
   }
 
   /**
-   * Handles the response on the request's own connection. Another node sends it than has confirmed the request, if the browser has
-   * repeated the request there, or if a stopping node has passed it on.
+   * Handles the response on the request's own connection, which may come from a second node.
    *
    * @param {Response} response
    */
@@ -116,7 +118,15 @@ export class StreamHandle {
     const node = headers.get(`${STREAM_HEADER}-node`);
     if (!node || !this.#pendingAt || node === this.#pendingAt) return;
     new StreamHandle({ ...this.state, node: this.#pendingAt }, { headers: this.#login }).cancel();
+    this.#turnToSecondNode();
+  }
+
+  /** Reports whether a second node may have the request, and if so prepares to ask for it. */
+  #turnToSecondNode() {
+    if (this.state.node || !this.#pendingAt) return false;
+    this.#pendingAt = null;
     this.update({ secrets: [this.#firstSecret, randomId()] });
+    return true;
   }
 
   /**
@@ -124,6 +134,7 @@ export class StreamHandle {
    *
    * @param {number} offset
    * @param {AbortSignal} signal
+   * @returns {Promise<Response | undefined>}
    */
   async resume(offset, signal) {
     const stored = this.name ? loadState(this.name) : null; // another page of the tab may have spent secrets
@@ -134,6 +145,7 @@ export class StreamHandle {
     if (!this.state.needsCookies) url.searchParams.set("offset", String(offset));
     const method = globalThis.navigator?.serviceWorker?.controller ? "POST" : "GET"; // a worker may cache every GET
     const response = await this.#send(url, current, { method, signal });
+    if (response && [404, 410].includes(this.statusOf(response)) && this.#turnToSecondNode()) return this.resume(offset, signal);
     if (response && [200, 202, 403, 409].includes(this.statusOf(response))) {
       this.update({ secrets: [following, randomId()] });
       this.noteNode(response);
@@ -153,7 +165,10 @@ export class StreamHandle {
       }
       const { node } = this.state;
       const status = this.statusOf(response);
-      if ([204, 403, 410].includes(status)) return;
+      if ([204, 403, 410].includes(status)) {
+        if (this.#turnToSecondNode()) await this.cancelOnce();
+        return;
+      }
       if (misses >= (node && status === GATEWAY_ERROR ? CANCEL.gatewayRetries : CANCEL.retries)) {
         if (node && status <= 0) console.warn(`Aquifer: could not cancel a request: ${SITE_FOLDER}/.aquifer/streams/ responded with status ${response.status}`);
         return;
@@ -193,7 +208,8 @@ export class StreamHandle {
   /** @param {string} action */
   #url(action) {
     const url = new URL(`${new URL(this.state.url).origin}${SITE_FOLDER}/.aquifer/streams/${this.state.id}${action}`);
-    if (this.state.node) url.searchParams.set("node", this.state.node);
+    const node = this.state.node ?? this.#pendingAt;
+    if (node) url.searchParams.set("node", node);
     return url;
   }
 

@@ -49,11 +49,11 @@ export function reportUnlisted(kind, { host, pathname }) {
  * @param {string} text
  */
 function pathList(attribute, text) {
-  const paths = text.match(/[^\s,]+/g) ?? [];
-  for (const path of paths) {
-    if (!/^\/[^*?]*$/.test(path)) console.error(`Aquifer: data-${attribute} must list paths such as /live, without patterns, got ${path}`);
-  }
-  return paths;
+  return (text.match(/[^\s,]+/g) ?? []).map((path) => {
+    if (/^\/[^*?]*$/.test(path)) return new URL(`http://site${path}`).pathname; // encodes it as in a request
+    console.error(`Aquifer: data-${attribute} must list paths such as /live, without patterns, got ${path}`);
+    return path;
+  });
 }
 
 /**

@@ -19,6 +19,7 @@ var REFUSAL_MS = { login: 0, withoutNode: 1e4, withNode: 3e4 };
 var SUCCESSOR_MS = { limit: 3e3, forwarding: 250 };
 var PROBE_TIMEOUT_MS = 5e3;
 var SCRIPT_PATH = "/.aquifer/replay.js";
+var SCRIPT_TAG = Object(globalThis.document?.currentScript ?? globalThis.document?.querySelector?.(`script[src*="${SCRIPT_PATH}"]`));
 var SITE_FOLDER = siteFolder();
 var UNLOAD_EVENTS = ["beforeunload", "pagehide"];
 var SLEEP_MS = 45e3;
@@ -1292,8 +1293,7 @@ function withParameters({ href }, parameters) {
   return `${href}${href.includes("?") ? "&" : "?"}aqueduct_${parameters.join("&aqueduct_")}`;
 }
 function siteFolder() {
-  const { src = "" } = Object(globalThis.document?.currentScript);
-  const { origin, pathname } = new URL(src || "about:blank");
+  const { origin, pathname } = new URL(SCRIPT_TAG.src || "about:blank");
   return origin === globalThis.location?.origin && pathname.endsWith(SCRIPT_PATH) ? pathname.slice(0, -SCRIPT_PATH.length) : "";
 }
 function closeEvent({ code, reason, wasClean }) {
@@ -1528,7 +1528,7 @@ function mayMarkUrl(url, named = false) {
   return ![...url.searchParams.keys()].some((name) => name === "aqueduct_stream" || SIGNATURE_NAME.test(name));
 }
 function requestToMark(input, init) {
-  if (globalThis.navigator?.onLine === false) return void 0;
+  if (globalThis.navigator?.onLine === false && !init?.replayName) return void 0;
   try {
     const request = Object.prototype.toString.call(input) === "[object Request]" ? (
       /** @type {Request} */
@@ -1628,14 +1628,18 @@ var STREAM_HEADER = "x-aqueduct-stream";
 var HOLD_MS = 3e5;
 var CANCEL = { timeoutMs: 5e3, afterErrorMs: 1e3, afterMissMs: 200, retries: 3, gatewayRetries: 8 };
 var GATEWAY_ERROR = -1;
-var CONFIRMING = [200, 202, 403];
 var CACHED_PAGE_SECONDS = 30;
 var STORAGE_PREFIX = "aquifer.answer.";
 var StreamHandle = class _StreamHandle {
   static #unconfirmedCancellations = Promise.resolve();
   #name;
   #firstSecret;
-  /** @type {string | null} The node that has confirmed the request before its response. */
+  /**
+   * The node that had the request before its response. A second node may have it too, if the browser has repeated the request, or if a
+   * stopping node has passed it on. That one still expects the first secret, so the checks go only to this one.
+   *
+   * @type {string | null}
+   */
   #pendingAt = null;
   /** @type {Record<string, string>} */
   #login;
@@ -1699,8 +1703,7 @@ var StreamHandle = class _StreamHandle {
     return Boolean(node);
   }
   /**
-   * Handles the response on the request's own connection. Another node sends it than has confirmed the request, if the browser has
-   * repeated the request there, or if a stopping node has passed it on.
+   * Handles the response on the request's own connection, which may come from a second node.
    *
    * @param {Response} response
    */
@@ -1708,13 +1711,21 @@ var StreamHandle = class _StreamHandle {
     const node = headers.get(`${STREAM_HEADER}-node`);
     if (!node || !this.#pendingAt || node === this.#pendingAt) return;
     new _StreamHandle({ ...this.state, node: this.#pendingAt }, { headers: this.#login }).cancel();
+    this.#turnToSecondNode();
+  }
+  /** Reports whether a second node may have the request, and if so prepares to ask for it. */
+  #turnToSecondNode() {
+    if (this.state.node || !this.#pendingAt) return false;
+    this.#pendingAt = null;
     this.update({ secrets: [this.#firstSecret, randomId()] });
+    return true;
   }
   /**
    * Asks for the response from an offset on. It returns undefined after a network error.
    *
    * @param {number} offset
    * @param {AbortSignal} signal
+   * @returns {Promise<Response | undefined>}
    */
   async resume(offset, signal) {
     const stored = this.name ? loadState(this.name) : null;
@@ -1725,6 +1736,7 @@ var StreamHandle = class _StreamHandle {
     if (!this.state.needsCookies) url.searchParams.set("offset", String(offset));
     const method = globalThis.navigator?.serviceWorker?.controller ? "POST" : "GET";
     const response = await this.#send(url, current, { method, signal });
+    if (response && [404, 410].includes(this.statusOf(response)) && this.#turnToSecondNode()) return this.resume(offset, signal);
     if (response && [200, 202, 403, 409].includes(this.statusOf(response))) {
       this.update({ secrets: [following, randomId()] });
       this.noteNode(response);
@@ -1743,7 +1755,10 @@ var StreamHandle = class _StreamHandle {
       }
       const { node } = this.state;
       const status = this.statusOf(response);
-      if ([204, 403, 410].includes(status)) return;
+      if ([204, 403, 410].includes(status)) {
+        if (this.#turnToSecondNode()) await this.cancelOnce();
+        return;
+      }
       if (misses >= (node && status === GATEWAY_ERROR ? CANCEL.gatewayRetries : CANCEL.retries)) {
         if (node && status <= 0) console.warn(`Aquifer: could not cancel a request: ${SITE_FOLDER}/.aquifer/streams/ responded with status ${response.status}`);
         return;
@@ -1779,7 +1794,8 @@ var StreamHandle = class _StreamHandle {
   /** @param {string} action */
   #url(action) {
     const url = new URL(`${new URL(this.state.url).origin}${SITE_FOLDER}/.aquifer/streams/${this.state.id}${action}`);
-    if (this.state.node) url.searchParams.set("node", this.state.node);
+    const node = this.state.node ?? this.#pendingAt;
+    if (node) url.searchParams.set("node", node);
     return url;
   }
   /**
@@ -1861,13 +1877,13 @@ var ResumePolicy = class {
   }
   /**
    * @param {number} status The result of StreamHandle.statusOf.
-   * @param {{ failed: boolean, nodeKnown: boolean, nodeLikelyAlive: boolean }} connection
+   * @param {{ failed: boolean, confirmed: boolean, nodeKnown: boolean, nodeLikelyAlive: boolean }} connection
    */
-  responded(status, { failed, nodeKnown, nodeLikelyAlive }) {
+  responded(status, { failed, confirmed, nodeKnown, nodeLikelyAlive }) {
     const spentTwice = this.#secretWasSpent;
     this.#secretWasSpent = status === 403;
     this.#outage = void 0;
-    if (this.#unconfirmed && CONFIRMING.includes(status)) {
+    if (this.#unconfirmed && confirmed) {
       this.#unconfirmed = false;
       this.#deadline = Number.POSITIVE_INFINITY;
       this.#silences = 0;
@@ -1907,12 +1923,10 @@ var ResumingReader = class _ResumingReader {
   #sentRequest = false;
   #ordinary;
   #confirmed = false;
-  // a node has had the request
+  // a node has had the request in a state that outlasts its connection
   #failedAtOnce = false;
   /** @type {Response | undefined} The page gets it unless a resume succeeds. */
   #frontDoorError;
-  #needsResume = false;
-  // the node cancels the request without one
   /** @type {Promise<void> | undefined} Ends when the page leaves the back/forward cache. */
   #cached;
   /**
@@ -1945,7 +1959,6 @@ var ResumingReader = class _ResumingReader {
     this.#handle.update({ needsCookies: false });
     if (kept) {
       this.#useBody(response);
-      if (this.#needsResume) this.#connection.abort(connectionLost());
     } else {
       this.#detach();
       this.#handle.forget();
@@ -1980,21 +1993,20 @@ var ResumingReader = class _ResumingReader {
     this.#handle.cancel();
   }
   #onAbort = () => this.cancel(this.#signal?.reason);
-  // A browser lets the requests of a page in the back/forward cache finish, so one that may be saving a form is left alone.
+  // A browser lets the requests of a page in the back/forward cache finish, so one without a response, which may be saving a form, is
+  // left alone.
   #onPageHide = ({ persisted }) => {
     if (this.#handle.name) return;
     if (!persisted) this.#handle.cancelOnce();
-    else if (!this.#cached && (this.#body || !this.#ordinary)) this.#pause();
+    else if (this.#body && !this.#cached) this.#pause();
   };
-  // Closing the connection makes the reader resume when the page returns. A request without a response keeps its connection, because
-  // the node would drop it from its queue.
+  // Closing the connection makes the reader resume when the page returns.
   #pause() {
-    this.#needsResume = true;
     this.#cached = new Promise((resolve) => addEventListener("pageshow", resolve, { once: true })).then(() => {
       this.#cached = void 0;
     });
     this.#handle.cancelUnlessResumed();
-    if (this.#body) this.#connection.abort(connectionLost());
+    this.#connection.abort(connectionLost());
   }
   // Firefox may interrupt one listener when it closes a tab. A repeated cancellation is harmless.
   #pageHideListeners = [this.#onPageHide, this.#onPageHide.bind(this)];
@@ -2069,15 +2081,14 @@ var ResumingReader = class _ResumingReader {
         delay = policy.connectionFailed();
       } else if (!("status" in outcome) || response && !this.#body) {
         return outcome;
-      } else if (this.#frontDoorError && !this.#confirmed) {
+      } else if (this.#frontDoorError && !this.#confirmed && status !== 403) {
         break;
       } else if (status === void 0) {
         delay = this.#failedAtOnce ? void 0 : policy.unreachable();
       } else if (status === 410 && this.#body) {
         break;
       } else {
-        const nodeLikelyAlive = this.#confirmed && this.#frontDoorError?.status !== 502;
-        delay = policy.responded(status, { failed: !pending, nodeKnown: Boolean(this.#handle.state.node), nodeLikelyAlive });
+        delay = policy.responded(status, { failed: !pending, ...this.#knowledge });
       }
       reachable = status !== void 0;
       if (response) {
@@ -2092,6 +2103,19 @@ var ResumingReader = class _ResumingReader {
     if (this.#handle.state.node) this.#handle.cancel();
     else if (!reachable && this.#sentRequest) this.#handle.cancelUnconfirmed();
     throw this.error;
+  }
+  get #knowledge() {
+    const nodeLikelyAlive = this.#confirmed && this.#frontDoorError?.status !== 502;
+    return { confirmed: this.#confirmed, nodeKnown: Boolean(this.#handle.state.node), nodeLikelyAlive };
+  }
+  /**
+   * Reports whether the front door has only replaced the site's own error with its page.
+   *
+   * @param {Response} resumed
+   */
+  #isReplacedError({ headers }) {
+    const original = new URLSearchParams(headers.get(`${STREAM_HEADER}-original`) ?? "");
+    return !this.#body && Number(original.get("status")) === this.#frontDoorError?.status;
   }
   /**
    * Opens a second connection, which replaces the first if a node sends the response on it before the first makes progress.
@@ -2108,10 +2132,9 @@ var ResumingReader = class _ResumingReader {
       const attempt = this.#handle.resume(this.#offset, unused.signal).then((resumed) => resumed && { resumed });
       const outcome = await this.#race([pending, attempt], timeout);
       if (!outcome || !("resumed" in outcome)) return outcome ?? { status: void 0 };
-      const status = this.#handle.statusOf(outcome.resumed);
+      const status = this.#isReplacedError(outcome.resumed) ? 410 : this.#handle.statusOf(outcome.resumed);
       this.#failedAtOnce = false;
-      this.#confirmed ||= CONFIRMING.includes(status);
-      if (status === 200 || status === 202) this.#needsResume = false;
+      this.#confirmed ||= status === 200 || status === 202 && !outcome.resumed.headers.has(`${STREAM_HEADER}-waiting`);
       if (status !== 200) return { status };
       [this.#connection, unused] = [unused, this.#connection];
       return { status, response: outcome.resumed };
@@ -2418,6 +2441,7 @@ export {
   RefusedError,
   ReplayEventSource,
   ResumingWebSocket,
+  SCRIPT_TAG,
   SITE_FOLDER,
   SLEEP_MS,
   SUBPROTOCOL,

@@ -4,18 +4,19 @@
 var SUBPROTOCOL="aqueduct.v1";var TOKEN_PREFIX="aqueduct.token.";var START="0-0";var MAX_ID_BYTES=256;var MAX_REPORTS=1e4;var HEALTHY_AFTER_MS=1e4;var HIDDEN_RETRY_AFTER_MS=1e3;
 var MAX_UNAVAILABLE_DOUBLINGS=4;var SILENCE_MS={listening:2e4,unconfirmed:1e4,afterWake:7e3,afterUpgrade:3e3,away:6e3};var UPLOAD_BYTES_PER_SECOND=8<<10;var CATCH_UP_MS=1e3;
 var LATE_TIMER_MS=100;var WAKE_EVENTS=["online","visibilitychange"];var PATIENCE_MS={rejections:3e4,failures:6e5};var REFUSAL_MS={login:0,withoutNode:1e4,withNode:3e4};
-var SUCCESSOR_MS={limit:3e3,forwarding:250};var PROBE_TIMEOUT_MS=5e3;var SCRIPT_PATH="/.aquifer/replay.js";var SITE_FOLDER=siteFolder();var UNLOAD_EVENTS=["befo\
-reunload","pagehide"];var SLEEP_MS=45e3;var MIN_ATTEMPTS=5;var ABNORMAL_CLOSURE={code:1006,reason:"",wasClean:false};var NEEDS_REPLAY="its route needs replay: t\
-rue, or aquifer proxy --replay";var AT_SITE=Symbol("at a site");var HAS_FALLBACK=Symbol("has a fallback");var UNSENT=Symbol("unsent");var SITE_OPTIONS={maxBackoffMs:4e3,
-maxPending:Number.MAX_SAFE_INTEGER,maxMessageBytes:64<<20};var NativeWebSocket=globalThis.WebSocket;var HEARTBEATS=[{"name":"Engine.IO","opening":"^\\S*[?&]EIO=4\
-\\b","pingPattern":"^2$","ping":"2","pong":"3","periodic":true},{"name":"ActionCable","opening":"^\\S* actioncable-v1-(ext-)?json","pingPattern":'^\\{"type": ?"p\
-ing"',"ping":'{"type":"ping"}',"periodic":true},{"name":"tRPC","opening":'\\n>PING\\n<PONG$|\\n<PING\\n>PONG$|\\n>\\[?\\{("id":\\d+,)?"method":"(query|mutation|subscrip\
-tion|connectionParams)"',"pingPattern":"^PING$","ping":"PING","pong":"PONG"},{"name":"SignalR","opening":'\\n>\\{"protocol":"json",.*\\x1e\\n<|\\n<\\{\\}\\x1e\\n>\\{"prot\
-ocol":"json",',"pingPattern":'^\\{"type":6\\}\\x1e$',"ping":'{"type":6}',"periodic":true,"mutual":true},{"name":"SignalR with MessagePack, and Blazor","opening":'\
-\\n>\\{"protocol":"(messagepack|blazorpack)",.*\\x1e\\n<',"pingPattern":"^ApEG$","ping":"ApEG","periodic":true,"mutual":true,"binary":true}];var OPENING={messages:2,
-characters:100};var STAND_IN_MS={firstInterval:4400,jitter:250,ping:1e3,pong:700};var DEFAULTS={minBackoffMs:250,maxBackoffMs:3e4,handshakeTimeoutMs:15e3,confirmTimeoutMs:6e4,
-maxPending:1024,maxMessageBytes:1<<20};var GapError=class extends Error{name="GapError";constructor(after,{oldest=START,newest=START}){super(`replay gap: cannot\
- resume after ${after}, the transcript ${newest===START?"is empty":`holds ${oldest} to ${newest}`}`);this.after=after;this.oldest=oldest;this.newest=newest}};var CloseError=class extends Error{name="\
+var SUCCESSOR_MS={limit:3e3,forwarding:250};var PROBE_TIMEOUT_MS=5e3;var SCRIPT_PATH="/.aquifer/replay.js";var SCRIPT_TAG=Object(globalThis.document?.currentScript??
+globalThis.document?.querySelector?.(`script[src*="${SCRIPT_PATH}"]`));var SITE_FOLDER=siteFolder();var UNLOAD_EVENTS=["beforeunload","pagehide"];var SLEEP_MS=45e3;
+var MIN_ATTEMPTS=5;var ABNORMAL_CLOSURE={code:1006,reason:"",wasClean:false};var NEEDS_REPLAY="its route needs replay: true, or aquifer proxy --replay";var AT_SITE=Symbol(
+"at a site");var HAS_FALLBACK=Symbol("has a fallback");var UNSENT=Symbol("unsent");var SITE_OPTIONS={maxBackoffMs:4e3,maxPending:Number.MAX_SAFE_INTEGER,maxMessageBytes:64<<
+20};var NativeWebSocket=globalThis.WebSocket;var HEARTBEATS=[{"name":"Engine.IO","opening":"^\\S*[?&]EIO=4\\b","pingPattern":"^2$","ping":"2","pong":"3","period\
+ic":true},{"name":"ActionCable","opening":"^\\S* actioncable-v1-(ext-)?json","pingPattern":'^\\{"type": ?"ping"',"ping":'{"type":"ping"}',"periodic":true},{"nam\
+e":"tRPC","opening":'\\n>PING\\n<PONG$|\\n<PING\\n>PONG$|\\n>\\[?\\{("id":\\d+,)?"method":"(query|mutation|subscription|connectionParams)"',"pingPattern":"^PING\
+$","ping":"PING","pong":"PONG"},{"name":"SignalR","opening":'\\n>\\{"protocol":"json",.*\\x1e\\n<|\\n<\\{\\}\\x1e\\n>\\{"protocol":"json",',"pingPattern":'^\\{"t\
+ype":6\\}\\x1e$',"ping":'{"type":6}',"periodic":true,"mutual":true},{"name":"SignalR with MessagePack, and Blazor","opening":'\\n>\\{"protocol":"(messagepack|bla\
+zorpack)",.*\\x1e\\n<',"pingPattern":"^ApEG$","ping":"ApEG","periodic":true,"mutual":true,"binary":true}];var OPENING={messages:2,characters:100};var STAND_IN_MS={
+firstInterval:4400,jitter:250,ping:1e3,pong:700};var DEFAULTS={minBackoffMs:250,maxBackoffMs:3e4,handshakeTimeoutMs:15e3,confirmTimeoutMs:6e4,maxPending:1024,maxMessageBytes:1<<
+20};var GapError=class extends Error{name="GapError";constructor(after,{oldest=START,newest=START}){super(`replay gap: cannot resume after ${after}, the transcr\
+ipt ${newest===START?"is empty":`holds ${oldest} to ${newest}`}`);this.after=after;this.oldest=oldest;this.newest=newest}};var CloseError=class extends Error{name="\
 CloseError";constructor(code,reason){super(`closed with code ${code}${reason?`: ${reason}`:""}`);this.code=code;this.reason=reason}};var NoSessionError=class extends Error{};
 var NoNodeError=class extends NoSessionError{constructor(evidence){super(`${evidence}: ${NEEDS_REPLAY}`)}};var HandshakeError=class extends Error{name="Handshak\
 eError";constructor(status){super(`handshake rejected with status ${status}`);this.status=status}};var RefusedError=class extends Error{name="RefusedError";constructor(status){
@@ -185,37 +186,37 @@ the site refuses the reconnect with status ${status}`,patience:REFUSAL_MS.login}
 withoutNode}}async function probe(method,url){const address=withParameters(url,[`probe=${randomId()}`]);try{const response=await fetch(address,{method,credentials:"\
 include",redirect:"manual",signal:AbortSignal.timeout(PROBE_TIMEOUT_MS)});await response.body?.cancel();if(response.url===address)return{status:response.status||
 302,fromNode:response.headers.has("X-Aquifer-Replay")}}catch{}return void 0}function withParameters({href},parameters){return`${href}${href.includes("?")?"&":"?"}\
-aqueduct_${parameters.join("&aqueduct_")}`}function siteFolder(){const{src=""}=Object(globalThis.document?.currentScript);const{origin,pathname}=new URL(src||"a\
-bout:blank");return origin===globalThis.location?.origin&&pathname.endsWith(SCRIPT_PATH)?pathname.slice(0,-SCRIPT_PATH.length):""}function closeEvent({code,reason,
-wasClean}){const fields={code,reason,wasClean};return globalThis.CloseEvent?new CloseEvent("close",fields):Object.assign(new Event("close"),fields)}function closeOrLoss({
-reason,code=1005,error=""}){return reason==="backend_closed"&&code!==1006?new CloseError(code,error):new Error(error?`${reason}: ${error}`:reason)}function outgoing(data){
-const tag=Object.prototype.toString.call(data);if(tag==="[object Blob]"||tag==="[object File]"){const blob=data;return{size:blob.size,payload:Promise.resolve(blob.
-arrayBuffer()).then(buffer=>rawPayload(new Uint8Array(buffer)))}}if(tag.endsWith("ArrayBuffer]"))return outgoing(new Uint8Array(data));if(ArrayBuffer.isView(data)){
-return{size:data.byteLength,payload:rawPayload(new Uint8Array(data.buffer,data.byteOffset,data.byteLength))}}const text=String(data).replace(/\p{Surrogate}/gu,"\
-\uFFFD");return{size:byteLength(text),payload:rawPayload(text)}}function parseKeepingPayload(text){const name=',"payload":';const start=text.indexOf(name);if(start<
-0)return JSON.parse(text);const tail=/,"generation":\d+\}$/.exec(text.slice(-40))?.[0]??"}";return{...JSON.parse(text.slice(0,start)+tail),payload:text.slice(start+
-name.length,-tail.length)}}var queuedTasks=[];var taskChannel;function queueTask(task){const{setImmediate}=globalThis;if(setImmediate)return setImmediate(task);
-if(!taskChannel){taskChannel=new MessageChannel;taskChannel.port1.onmessage=()=>queuedTasks.shift()?.()}queuedTasks.push(task);taskChannel.port2.postMessage(null)}
-function browserKey(){const name="aquifer.client_key";try{if(!localStorage.getItem(name))localStorage.setItem(name,randomId());return localStorage.getItem(name)}catch{
-return""}}function siteUrl(address){try{const url=new URL(address,globalThis.document?.baseURI??globalThis.location?.href);url.protocol=url.protocol.replace("ht\
-tp","ws");if(/^wss?:$/.test(url.protocol)&&!url.href.includes("#"))return url}catch{}throw new DOMException(`url must be a ws, wss, http or https URL without a \
-fragment, got ${address}`,"SyntaxError")}function protocolList(protocols){const list=typeof protocols==="string"?[protocols]:Array.from(protocols,String);if(new Set(
-list).size<list.length||!list.every(name=>/^[\w!#$%&'*+.^`|~-]+$/.test(name))){throw new DOMException(`protocols must be distinct HTTP tokens, got ${JSON.stringify(
-list)}`,"SyntaxError")}return list}function socketFactory(options,standard){if(options.createSocket)return options.createSocket;const replaced=standard===ResumingWebSocket||
-standard?.prototype instanceof ResumingWebSocket;const Socket=options.WebSocket??(replaced?NativeWebSocket:standard);if(!Socket)throw new TypeError("this runtim\
-e has no WebSocket: pass a constructor as the option WebSocket");return(url,protocol)=>new Socket(url,protocol)}function transmit(connection,command){command.firstSentOn??=
-connection;command.relayed=connection.unrecorded===true;connection.socket?.send(command.relayed?command.message.replace('"type":"command"','"type":"relay"'):command.
-message)}function endpoint(address){const url=new URL(address,globalThis.location?.href);if(!/^(ws|http)s?:$/.test(url.protocol))throw new TypeError(`url must b\
-e a ws, wss, http or https URL, got ${address}`);url.protocol=url.protocol.replace("http","ws");url.hash="";if(url.pathname==="/")url.pathname="/websocket";return url}
-function isAfter(a,b){const[epochA=0n,seqA=0n]=a.split("-").map(BigInt);const[epochB=0n,seqB=0n]=b.split("-").map(BigInt);return epochA>epochB||epochA===epochB&&
-seqA>seqB}function endsSession(code){return code===1e3||code>=4e3&&code<=4999}function isTemporary(status){return status===408||status===429||status>=500}function checkId(name,id){
-if(typeof id!=="string"||id===""||byteLength(id)>MAX_ID_BYTES||/\p{Surrogate}/u.test(id)){throw new TypeError(`${name} must be a well-formed string of 1 to ${MAX_ID_BYTES}\
- bytes, got ${JSON.stringify(id)}`)}}function base64url(ascii){return btoa(ascii).replaceAll("+","-").replaceAll("/","_").replaceAll("=","")}function toBase64(bytes){
-if(bytes.toBase64)return bytes.toBase64();let binary="";for(let i=0;i<bytes.length;i+=8192)binary+=Reflect.apply(String.fromCharCode,null,bytes.slice(i,i+8192));
-return btoa(binary)}function fromBase64(base64){const newer=Uint8Array;if(newer.fromBase64)return newer.fromBase64(base64);const binary=atob(base64);const bytes=new Uint8Array(
-binary.length);for(let i=0;i<bytes.length;i++)bytes[i]=binary.charCodeAt(i);return bytes}function byteLength(text){return new TextEncoder().encode(text).length}
-function randomId(){return Array.from(crypto.getRandomValues(new Uint8Array(16)),byte=>byte.toString(16).padStart(2,"0")).join("")}function randomUuid(){return randomId().
-replace(/(.{8})(.{4}).(.{3})(.)(.{3})/,(_,a,b,c,d,e)=>`${a}-${b}-4${c}-${"89ab"[Number.parseInt(d,16)%4]}${e}-`)}var EventParser=class{#source;#decoder=new TextDecoder;#line="";#endedInCR=false;#type="";#data="";#id;constructor(source){this.#source=source;this.#id=source.lastEventId}*parse(chunk){
+aqueduct_${parameters.join("&aqueduct_")}`}function siteFolder(){const{origin,pathname}=new URL(SCRIPT_TAG.src||"about:blank");return origin===globalThis.location?.
+origin&&pathname.endsWith(SCRIPT_PATH)?pathname.slice(0,-SCRIPT_PATH.length):""}function closeEvent({code,reason,wasClean}){const fields={code,reason,wasClean};
+return globalThis.CloseEvent?new CloseEvent("close",fields):Object.assign(new Event("close"),fields)}function closeOrLoss({reason,code=1005,error=""}){return reason===
+"backend_closed"&&code!==1006?new CloseError(code,error):new Error(error?`${reason}: ${error}`:reason)}function outgoing(data){const tag=Object.prototype.toString.
+call(data);if(tag==="[object Blob]"||tag==="[object File]"){const blob=data;return{size:blob.size,payload:Promise.resolve(blob.arrayBuffer()).then(buffer=>rawPayload(
+new Uint8Array(buffer)))}}if(tag.endsWith("ArrayBuffer]"))return outgoing(new Uint8Array(data));if(ArrayBuffer.isView(data)){return{size:data.byteLength,payload:rawPayload(
+new Uint8Array(data.buffer,data.byteOffset,data.byteLength))}}const text=String(data).replace(/\p{Surrogate}/gu,"\uFFFD");return{size:byteLength(text),payload:rawPayload(
+text)}}function parseKeepingPayload(text){const name=',"payload":';const start=text.indexOf(name);if(start<0)return JSON.parse(text);const tail=/,"generation":\d+\}$/.
+exec(text.slice(-40))?.[0]??"}";return{...JSON.parse(text.slice(0,start)+tail),payload:text.slice(start+name.length,-tail.length)}}var queuedTasks=[];var taskChannel;
+function queueTask(task){const{setImmediate}=globalThis;if(setImmediate)return setImmediate(task);if(!taskChannel){taskChannel=new MessageChannel;taskChannel.port1.
+onmessage=()=>queuedTasks.shift()?.()}queuedTasks.push(task);taskChannel.port2.postMessage(null)}function browserKey(){const name="aquifer.client_key";try{if(!localStorage.
+getItem(name))localStorage.setItem(name,randomId());return localStorage.getItem(name)}catch{return""}}function siteUrl(address){try{const url=new URL(address,globalThis.
+document?.baseURI??globalThis.location?.href);url.protocol=url.protocol.replace("http","ws");if(/^wss?:$/.test(url.protocol)&&!url.href.includes("#"))return url}catch{}
+throw new DOMException(`url must be a ws, wss, http or https URL without a fragment, got ${address}`,"SyntaxError")}function protocolList(protocols){const list=typeof protocols===
+"string"?[protocols]:Array.from(protocols,String);if(new Set(list).size<list.length||!list.every(name=>/^[\w!#$%&'*+.^`|~-]+$/.test(name))){throw new DOMException(
+`protocols must be distinct HTTP tokens, got ${JSON.stringify(list)}`,"SyntaxError")}return list}function socketFactory(options,standard){if(options.createSocket)
+return options.createSocket;const replaced=standard===ResumingWebSocket||standard?.prototype instanceof ResumingWebSocket;const Socket=options.WebSocket??(replaced?
+NativeWebSocket:standard);if(!Socket)throw new TypeError("this runtime has no WebSocket: pass a constructor as the option WebSocket");return(url,protocol)=>new Socket(
+url,protocol)}function transmit(connection,command){command.firstSentOn??=connection;command.relayed=connection.unrecorded===true;connection.socket?.send(command.
+relayed?command.message.replace('"type":"command"','"type":"relay"'):command.message)}function endpoint(address){const url=new URL(address,globalThis.location?.
+href);if(!/^(ws|http)s?:$/.test(url.protocol))throw new TypeError(`url must be a ws, wss, http or https URL, got ${address}`);url.protocol=url.protocol.replace(
+"http","ws");url.hash="";if(url.pathname==="/")url.pathname="/websocket";return url}function isAfter(a,b){const[epochA=0n,seqA=0n]=a.split("-").map(BigInt);const[
+epochB=0n,seqB=0n]=b.split("-").map(BigInt);return epochA>epochB||epochA===epochB&&seqA>seqB}function endsSession(code){return code===1e3||code>=4e3&&code<=4999}
+function isTemporary(status){return status===408||status===429||status>=500}function checkId(name,id){if(typeof id!=="string"||id===""||byteLength(id)>MAX_ID_BYTES||
+/\p{Surrogate}/u.test(id)){throw new TypeError(`${name} must be a well-formed string of 1 to ${MAX_ID_BYTES} bytes, got ${JSON.stringify(id)}`)}}function base64url(ascii){
+return btoa(ascii).replaceAll("+","-").replaceAll("/","_").replaceAll("=","")}function toBase64(bytes){if(bytes.toBase64)return bytes.toBase64();let binary="";for(let i=0;i<
+bytes.length;i+=8192)binary+=Reflect.apply(String.fromCharCode,null,bytes.slice(i,i+8192));return btoa(binary)}function fromBase64(base64){const newer=Uint8Array;
+if(newer.fromBase64)return newer.fromBase64(base64);const binary=atob(base64);const bytes=new Uint8Array(binary.length);for(let i=0;i<bytes.length;i++)bytes[i]=
+binary.charCodeAt(i);return bytes}function byteLength(text){return new TextEncoder().encode(text).length}function randomId(){return Array.from(crypto.getRandomValues(
+new Uint8Array(16)),byte=>byte.toString(16).padStart(2,"0")).join("")}function randomUuid(){return randomId().replace(/(.{8})(.{4}).(.{3})(.)(.{3})/,(_,a,b,c,d,e)=>`${a}\
+-${b}-4${c}-${"89ab"[Number.parseInt(d,16)%4]}${e}-`)}var EventParser=class{#source;#decoder=new TextDecoder;#line="";#endedInCR=false;#type="";#data="";#id;constructor(source){this.#source=source;this.#id=source.lastEventId}*parse(chunk){
 const text=this.#decoder.decode(chunk,{stream:true});const lines=text.slice(this.#endedInCR&&text.startsWith("\n")?1:0).split(/\r\n?|\n/);if(text)this.#endedInCR=
 text.endsWith("\r");lines[0]=this.#line+lines[0];this.#line=lines.pop()??"";for(const line of lines){if(line){this.#parseField(line);continue}this.#source.lastEventId=
 this.#id;if(this.#data)yield{type:this.#type||"message",data:this.#data.slice(0,-1),lastEventId:this.#id};this.#type="";this.#data=""}}#parseField(line){const[prefix="",
@@ -225,15 +226,16 @@ Number(value)}};var MAX_REPORTED=20;var excluded=[];var listed=["/"];var reporte
 paths===void 0?void 0:pathList("paths",dataset.paths)}function isExcluded(pathname){return matches(excluded,pathname)}function isListed(pathname){return matches(
 listed??[],pathname)}function isCovered(pathname){return!isExcluded(pathname)&&(!listed||isListed(pathname))}function reportUnlisted(kind,{host,pathname}){if(isCovered(
 pathname)||isExcluded(pathname)||host!==location.host)return;if(reported.has(pathname)||reported.size>=MAX_REPORTED)return;reported.add(pathname);console.info(`\
-Aquifer: the ${kind} at ${pathname} has no replay. List it in the script's data-paths, or in data-exclude to hide this.`)}function pathList(attribute,text){const paths=text.
-match(/[^\s,]+/g)??[];for(const path of paths){if(!/^\/[^*?]*$/.test(path))console.error(`Aquifer: data-${attribute} must list paths such as /live, without patt\
-erns, got ${path}`)}return paths}function matches(paths,pathname){return paths.some(path=>`${pathname}/`.startsWith(path.replace(/\/?$/,"/")))}var STREAM_TYPES=/event-stream|ndjson|jsonl|json-seq|stream\+json/i;var TEXT_TYPES=/json|text\/plain|urlencoded/i;var SIGNATURE_NAME=/signature|hmac|(^|[-_])sign?$|^(hdnts|__token__)$/i;
+Aquifer: the ${kind} at ${pathname} has no replay. List it in the script's data-paths, or in data-exclude to hide this.`)}function pathList(attribute,text){return(text.
+match(/[^\s,]+/g)??[]).map(path=>{if(/^\/[^*?]*$/.test(path))return new URL(`http://site${path}`).pathname;console.error(`Aquifer: data-${attribute} must list p\
+aths such as /live, without patterns, got ${path}`);return path})}function matches(paths,pathname){return paths.some(path=>`${pathname}/`.startsWith(path.replace(
+/\/?$/,"/")))}var STREAM_TYPES=/event-stream|ndjson|jsonl|json-seq|stream\+json/i;var TEXT_TYPES=/json|text\/plain|urlencoded/i;var SIGNATURE_NAME=/signature|hmac|(^|[-_])sign?$|^(hdnts|__token__)$/i;
 var SIGNED_AUTHORIZATION=/signature=|^(\S*hmac\S*|AWS|Digest|Hawk|Nostr|SharedKey\w*) /i;var REQUEST_OPTIONS=["cache","credentials","headers","integrity","keepa\
 live","method","mode","redirect","referrer","referrerPolicy","signal"];var WITHOUT_NODE_MS=6e4;var MAX_EXEMPTIONS=1e3;var exemptions=new Map;function absoluteUrl(address){
 return new URL(address,globalThis.document?.baseURI??globalThis.location?.href)}function mayMarkUrl(url,named=false){const foreign=globalThis.location&&url.origin!==
 (globalThis.origin??location.origin);if(foreign||!/^https?:$/.test(url.protocol)||url.username)return false;if(named?isExcluded(url.pathname):!isCovered(url.pathname))
 return false;if([url.href,url.origin+url.pathname].some(key=>(exemptions.get(key)??0)>Date.now()))return false;return![...url.searchParams.keys()].some(name=>name===
-"aqueduct_stream"||SIGNATURE_NAME.test(name))}function requestToMark(input,init){if(globalThis.navigator?.onLine===false)return void 0;try{const request=Object.
+"aqueduct_stream"||SIGNATURE_NAME.test(name))}function requestToMark(input,init){if(globalThis.navigator?.onLine===false&&!init?.replayName)return void 0;try{const request=Object.
 prototype.toString.call(input)==="[object Request]"?input:void 0;const url=absoluteUrl(request?.url??String(input));url.hash="";if(!mayMarkUrl(url,Boolean(init?.
 replayName)))return void 0;const options=mergeOptions(request,init??{});if(!mayMarkOptions(options))return void 0;const headers=new Headers(options.headers);const method=options.
 method?.toUpperCase()??"GET";const wantsStream=Boolean(init?.replayName)||STREAM_TYPES.test(headers.get("accept")??"");if(isSigned(headers)||!(method==="POST"||
@@ -257,7 +259,7 @@ i,word(i-16)+s0+word(i-7)+s1)}let state=INITIAL_HASH;for(const[i,constant]of ROU
 (rotate(e,6)^rotate(e,11)^rotate(e,25))+(e&f^~e&g)+constant+word(i);const t2=(rotate(a,2)^rotate(a,13)^rotate(a,22))+(a&b^a&c^b&c);state=[t1+t2|0,a,b,c,d+t1|0,e,
 f,g]}const digest=state.slice(0,4).map((value,i)=>value+(INITIAL_HASH[i]??0)>>>0);return digest.map(value=>value.toString(16).padStart(8,"0")).join("")}function firstPrimes(count){
 const primes=[2];for(let n=3;primes.length<count;n++){if(primes.every(prime=>n%prime!==0))primes.push(n)}return primes}var nativeFetch=globalThis.fetch;var STREAM_HEADER="x-aqueduct-stream";var HOLD_MS=3e5;var CANCEL={timeoutMs:5e3,afterErrorMs:1e3,afterMissMs:200,retries:3,gatewayRetries:8};
-var GATEWAY_ERROR=-1;var CONFIRMING=[200,202,403];var CACHED_PAGE_SECONDS=30;var STORAGE_PREFIX="aquifer.answer.";var StreamHandle=class _StreamHandle{static#unconfirmedCancellations=Promise.
+var GATEWAY_ERROR=-1;var CACHED_PAGE_SECONDS=30;var STORAGE_PREFIX="aquifer.answer.";var StreamHandle=class _StreamHandle{static#unconfirmedCancellations=Promise.
 resolve();#name;#firstSecret;#pendingAt=null;#login;static create({origin,pathname},init,name){const secret=randomId();const state={id:hashSecret(secret),url:origin+
 pathname,secrets:[secret,randomId()],needsCookies:init.credentials!=="omit"};if(name)storeState(name,state);return new _StreamHandle(state,init,name)}constructor(state,{
 headers},name){const authorization=new Headers(headers).get("authorization");this.state=state;this.#name=name;this.#firstSecret=state.secrets[0];this.#login=authorization?
@@ -266,21 +268,23 @@ name)storeState(this.name,this.state)}forget(){if(this.name)sessionStorage.remov
 this.state.id}statusOf(response){const trusted=this.isEchoedBy(response)&&(response.status!==200||response.headers.has(`${STREAM_HEADER}-original`));if(trusted)
 return response.status;return response.status>=502?GATEWAY_ERROR:0}noteNode(response){const node=this.isEchoedBy(response)&&response.headers.get(`${STREAM_HEADER}\
 -node`);if(node)this.update({node});return Boolean(node)}dropEarlierRun({headers}){const node=headers.get(`${STREAM_HEADER}-node`);if(!node||!this.#pendingAt||node===
-this.#pendingAt)return;new _StreamHandle({...this.state,node:this.#pendingAt},{headers:this.#login}).cancel();this.update({secrets:[this.#firstSecret,randomId()]})}async resume(offset,signal){
-const stored=this.name?loadState(this.name):null;const[current,following]=(stored??this.state).secrets;const url=this.#url("");url.searchParams.set("next",hashSecret(
-following));url.searchParams.set("pad","1");if(!this.state.needsCookies)url.searchParams.set("offset",String(offset));const method=globalThis.navigator?.serviceWorker?.
-controller?"POST":"GET";const response=await this.#send(url,current,{method,signal});if(response&&[200,202,403,409].includes(this.statusOf(response))){this.update(
-{secrets:[following,randomId()]});this.noteNode(response);this.#pendingAt??=response.headers.get(`${STREAM_HEADER}-pending`)}return response}async cancel(){const deadline=Date.
-now()+HOLD_MS;for(let misses=0;Date.now()<deadline;){const response=await this.cancelOnce();if(!response){await backgroundSleep(CANCEL.afterErrorMs);continue}const{
-node}=this.state;const status=this.statusOf(response);if([204,403,410].includes(status))return;if(misses>=(node&&status===GATEWAY_ERROR?CANCEL.gatewayRetries:CANCEL.
-retries)){if(node&&status<=0)console.warn(`Aquifer: could not cancel a request: ${SITE_FOLDER}/.aquifer/streams/ responded with status ${response.status}`);return}
-await backgroundSleep(CANCEL.afterMissMs*2**misses++)}}cancelUnconfirmed(){if(globalThis.navigator?.serviceWorker?.controller)return;const deadline=Date.now()+HOLD_MS;
-_StreamHandle.#unconfirmedCancellations=_StreamHandle.#unconfirmedCancellations.then(async()=>{while(Date.now()<deadline&&!await this.cancelOnce())await backgroundSleep(
-CANCEL.afterErrorMs)})}async cancelUnlessResumed(){const[current,following]=this.state.secrets;const url=this.#url("/cancel");url.searchParams.set("delay",String(
-CACHED_PAGE_SECONDS));url.searchParams.set("next",hashSecret(following));await this.#send(url,current,{method:"POST",keepalive:true})}async cancelOnce(){const attempt=new AbortController;
-const timer=setTimeout(()=>attempt.abort(),CANCEL.timeoutMs);const response=await this.#send(this.#url("/cancel"),this.state.secrets.join(),{method:"POST",keepalive:true,
-signal:attempt.signal});await response?.arrayBuffer().catch(()=>{});clearTimeout(timer);return response}#url(action){const url=new URL(`${new URL(this.state.url).
-origin}${SITE_FOLDER}/.aquifer/streams/${this.state.id}${action}`);if(this.state.node)url.searchParams.set("node",this.state.node);return url}async#send({href},secret,init){
+this.#pendingAt)return;new _StreamHandle({...this.state,node:this.#pendingAt},{headers:this.#login}).cancel();this.#turnToSecondNode()}#turnToSecondNode(){if(this.
+state.node||!this.#pendingAt)return false;this.#pendingAt=null;this.update({secrets:[this.#firstSecret,randomId()]});return true}async resume(offset,signal){const stored=this.
+name?loadState(this.name):null;const[current,following]=(stored??this.state).secrets;const url=this.#url("");url.searchParams.set("next",hashSecret(following));
+url.searchParams.set("pad","1");if(!this.state.needsCookies)url.searchParams.set("offset",String(offset));const method=globalThis.navigator?.serviceWorker?.controller?
+"POST":"GET";const response=await this.#send(url,current,{method,signal});if(response&&[404,410].includes(this.statusOf(response))&&this.#turnToSecondNode())return this.
+resume(offset,signal);if(response&&[200,202,403,409].includes(this.statusOf(response))){this.update({secrets:[following,randomId()]});this.noteNode(response);this.#pendingAt??=
+response.headers.get(`${STREAM_HEADER}-pending`)}return response}async cancel(){const deadline=Date.now()+HOLD_MS;for(let misses=0;Date.now()<deadline;){const response=await this.
+cancelOnce();if(!response){await backgroundSleep(CANCEL.afterErrorMs);continue}const{node}=this.state;const status=this.statusOf(response);if([204,403,410].includes(
+status)){if(this.#turnToSecondNode())await this.cancelOnce();return}if(misses>=(node&&status===GATEWAY_ERROR?CANCEL.gatewayRetries:CANCEL.retries)){if(node&&status<=
+0)console.warn(`Aquifer: could not cancel a request: ${SITE_FOLDER}/.aquifer/streams/ responded with status ${response.status}`);return}await backgroundSleep(CANCEL.
+afterMissMs*2**misses++)}}cancelUnconfirmed(){if(globalThis.navigator?.serviceWorker?.controller)return;const deadline=Date.now()+HOLD_MS;_StreamHandle.#unconfirmedCancellations=
+_StreamHandle.#unconfirmedCancellations.then(async()=>{while(Date.now()<deadline&&!await this.cancelOnce())await backgroundSleep(CANCEL.afterErrorMs)})}async cancelUnlessResumed(){
+const[current,following]=this.state.secrets;const url=this.#url("/cancel");url.searchParams.set("delay",String(CACHED_PAGE_SECONDS));url.searchParams.set("next",
+hashSecret(following));await this.#send(url,current,{method:"POST",keepalive:true})}async cancelOnce(){const attempt=new AbortController;const timer=setTimeout(
+()=>attempt.abort(),CANCEL.timeoutMs);const response=await this.#send(this.#url("/cancel"),this.state.secrets.join(),{method:"POST",keepalive:true,signal:attempt.
+signal});await response?.arrayBuffer().catch(()=>{});clearTimeout(timer);return response}#url(action){const url=new URL(`${new URL(this.state.url).origin}${SITE_FOLDER}\
+/.aquifer/streams/${this.state.id}${action}`);const node=this.state.node??this.#pendingAt;if(node)url.searchParams.set("node",node);return url}async#send({href},secret,init){
 const headers={...this.#login,[`${STREAM_HEADER}-secret`]:secret};const response=await nativeFetch(href,{...init,headers,cache:"no-store",redirect:"manual"}).catch(
 ()=>void 0);if(!response||init.signal?.aborted)return void 0;const built=globalThis.navigator?.serviceWorker?.controller&&response.status>0&&!response.headers.has(
 "date");return this.isEchoedBy(response)||response.url===href&&!built?response:void 0}};function backgroundSleep(ms){return new Promise(resolve=>Object(setTimeout(
@@ -292,48 +296,49 @@ Date.now(),RETRY_MS))}nextSilence(){const first=this.#unconfirmed?UNCONFIRMED_MS
 this.#silences=0;if(this.#unconfirmed)this.#deadline=Date.now()+UNCONFIRMED_MS.patience;this.#secretWasSpent=false;if(this.#resumedAt!==void 0&&Date.now()-this.#resumedAt<
 RETRY_MS)return this.#missed();this.#misses=0;return 0}unreachable(){const now=Date.now();const{since=now,last=now,attempts=0}=this.#outage??{};this.#outage={since,
 last:now,attempts:now-last>SLEEP_MS?1:attempts+1};this.#secretWasSpent=false;this.#misses=0;if(now>=this.#deadline)return void 0;return now-since>=HOLD_MS&&this.#outage.
-attempts>=MIN_ATTEMPTS?void 0:RETRY_MS}responded(status,{failed,nodeKnown,nodeLikelyAlive}){const spentTwice=this.#secretWasSpent;this.#secretWasSpent=status===
-403;this.#outage=void 0;if(this.#unconfirmed&&CONFIRMING.includes(status)){this.#unconfirmed=false;this.#deadline=Number.POSITIVE_INFINITY;this.#silences=0}if(status===
-403)return spentTwice?void 0:0;if(status===200)this.#resumedAt=Date.now();if(status===200||!failed)return this.nextSilence();if(status===409||status===410||status===
+attempts>=MIN_ATTEMPTS?void 0:RETRY_MS}responded(status,{failed,confirmed,nodeKnown,nodeLikelyAlive}){const spentTwice=this.#secretWasSpent;this.#secretWasSpent=
+status===403;this.#outage=void 0;if(this.#unconfirmed&&confirmed){this.#unconfirmed=false;this.#deadline=Number.POSITIVE_INFINITY;this.#silences=0}if(status===403)
+return spentTwice?void 0:0;if(status===200)this.#resumedAt=Date.now();if(status===200||!failed)return this.nextSilence();if(status===409||status===410||status===
 404&&!nodeKnown)return void 0;if(status!==202)return this.#missed(status===GATEWAY_ERROR&&(nodeKnown||nodeLikelyAlive)?MAX_GATEWAY_ERRORS:MAX_MISSES);this.#misses=
-0;return RETRY_MS}#missed(limit=MAX_MISSES){return++this.#misses<limit?RETRY_MS:void 0}};var OFFLINE_FAILURE_MS=300;var MIN_WAIT_MS=1e3;var STREAM_WAKE_EVENTS=[...WAKE_EVENTS,"resume"];var FRONT_DOOR_GAVE_UP=[502,504,524];var ResumingReader=class _ResumingReader{static#active=new Map;error;#handle;#signal;#lifetime=new AbortController;#connection=new AbortController;#body;#offset=0;#padding=0;#sentRequest=false;#ordinary;#confirmed=false;#failedAtOnce=false;#frontDoorError;#needsResume=false;#cached;constructor(handle,signal,ordinary=false){
+0;return RETRY_MS}#missed(limit=MAX_MISSES){return++this.#misses<limit?RETRY_MS:void 0}};var OFFLINE_FAILURE_MS=300;var MIN_WAIT_MS=1e3;var STREAM_WAKE_EVENTS=[...WAKE_EVENTS,"resume"];var FRONT_DOOR_GAVE_UP=[502,504,524];var ResumingReader=class _ResumingReader{static#active=new Map;error;#handle;#signal;#lifetime=new AbortController;#connection=new AbortController;#body;#offset=0;#padding=0;#sentRequest=false;#ordinary;#confirmed=false;#failedAtOnce=false;#frontDoorError;#cached;constructor(handle,signal,ordinary=false){
 this.#ordinary=ordinary;this.#handle=handle;this.#signal=signal;const earlier=_ResumingReader.#active.get(handle.state.id);if(earlier)earlier.#disconnect(new DOMException(
 "resumeAnswer has taken over the response","AbortError"));_ResumingReader.#active.set(handle.state.id,this);signal?.addEventListener("abort",this.#onAbort);for(const listener of this.#pageHideListeners)
 globalThis.addEventListener?.("pagehide",listener)}async open(send){const progress=await this.#await(send?this.#request(send):Promise.resolve({error:connectionLost()}));
-const response=progress.response;const kept=this.#handle.noteNode(response);this.#handle.update({needsCookies:false});if(kept){this.#useBody(response);if(this.#needsResume)
-this.#connection.abort(connectionLost())}else{this.#detach();this.#handle.forget();if(this.#handle.statusOf(response)===GATEWAY_ERROR&&!response.redirected)this.#handle.
-cancel()}return{response,kept}}async read(){const{chunk}=await this.#await(this.#readConnection());if(chunk)this.#offset+=chunk.length;else this.#release();return chunk}#release(){
-if(this.#lifetime.signal.aborted)return;this.#detach();this.#handle.forget();this.#handle.cancelOnce()}cancel(reason){if(this.#lifetime.signal.aborted)return;this.#disconnect(
-reason);if(!this.#sentRequest&&!this.#body)return;this.#handle.forget();this.#handle.cancel()}#onAbort=()=>this.cancel(this.#signal?.reason);#onPageHide=({persisted})=>{
-if(this.#handle.name)return;if(!persisted)this.#handle.cancelOnce();else if(!this.#cached&&(this.#body||!this.#ordinary))this.#pause()};#pause(){this.#needsResume=
-true;this.#cached=new Promise(resolve=>addEventListener("pageshow",resolve,{once:true})).then(()=>{this.#cached=void 0});this.#handle.cancelUnlessResumed();if(this.#body)
-this.#connection.abort(connectionLost())}#pageHideListeners=[this.#onPageHide,this.#onPageHide.bind(this)];#detach(){this.#lifetime.abort(this.error);_ResumingReader.#active.
-delete(this.#handle.state.id);this.#signal?.removeEventListener("abort",this.#onAbort);for(const listener of this.#pageHideListeners)globalThis.removeEventListener?.(
-"pagehide",listener)}#disconnect(reason){this.error=reason;this.#detach();this.#connection.abort()}async#request(send){const start=Date.now();this.#sentRequest=
-true;try{const response=await send(eitherSignal(this.#connection,this.#signal));this.#handle.dropEarlierRun(response);if(FRONT_DOOR_GAVE_UP.includes(response.status)&&
-!this.#handle.isEchoedBy(response)&&!response.redirected){this.#frontDoorError=response}const repeatedByBrowser=response.headers.has(`${STREAM_HEADER}-repeat`)&&
-this.#handle.noteNode(response);return repeatedByBrowser||this.#frontDoorError?{error:connectionLost()}:{response}}catch(error){this.#failedAtOnce=Date.now()-start<
-OFFLINE_FAILURE_MS;return{error}}}#useBody({body,headers}){this.#body=body?.getReader();this.#padding=Number(headers.get(`${STREAM_HEADER}-padding`))}async#readConnection(){
-try{for(const body=this.#body;;){const received=(await body?.read())?.value;if(!received||body!==this.#body)return{};const chunk=received.subarray(this.#padding);
-this.#padding-=received.length-chunk.length;if(chunk.length>0)return{chunk}}}catch(error){return{error}}}async#await(pending){const policy=new ResumePolicy(this.#ordinary&&
-!this.#body);let delay=policy.nextSilence();let failure;let reachable=true;while(delay!==void 0){const outcome=await this.#race([pending],delay)??await this.#resume(
-pending,policy.timeout);const{status,response}=outcome;if("error"in outcome){failure??=outcome.error;pending=void 0;delay=policy.connectionFailed()}else if(!("s\
-tatus"in outcome)||response&&!this.#body){return outcome}else if(this.#frontDoorError&&!this.#confirmed){break}else if(status===void 0){delay=this.#failedAtOnce?
-void 0:policy.unreachable()}else if(status===410&&this.#body){break}else{const nodeLikelyAlive=this.#confirmed&&this.#frontDoorError?.status!==502;delay=policy.
-responded(status,{failed:!pending,nodeKnown:Boolean(this.#handle.state.node),nodeLikelyAlive})}reachable=status!==void 0;if(response){this.#useBody(response);pending=
-this.#readConnection()}if(pending)delay??=policy.nextSilence()}if(this.#frontDoorError&&!this.#body)return{response:this.#frontDoorError};this.#disconnect(failure??
-connectionLost());this.#handle.forget();if(this.#handle.state.node)this.#handle.cancel();else if(!reachable&&this.#sentRequest)this.#handle.cancelUnconfirmed();
-throw this.error}async#resume(pending,timeout){if(this.#cached)await this.#cached;let unused=new AbortController;try{const attempt=this.#handle.resume(this.#offset,
-unused.signal).then(resumed=>resumed&&{resumed});const outcome=await this.#race([pending,attempt],timeout);if(!outcome||!("resumed"in outcome))return outcome??{
-status:void 0};const status=this.#handle.statusOf(outcome.resumed);this.#failedAtOnce=false;this.#confirmed||=CONFIRMING.includes(status);if(status===200||status===
-202)this.#needsResume=false;if(status!==200)return{status};[this.#connection,unused]=[unused,this.#connection];return{status,response:outcome.resumed}}finally{unused.
-abort()}}async#race(promises,timeout){const{signal}=this.#lifetime;signal.throwIfAborted();if(timeout===0)return void 0;const start=Date.now();let expire=()=>{};
-const expired=new Promise(resolve=>{expire=()=>resolve(void 0)});let timer=setTimeout(expire,timeout);const wake=({type})=>{if(type==="visibilitychange"&&globalThis.
-document?.hidden)return;clearTimeout(timer);timer=setTimeout(expire,Math.max(0,start+MIN_WAIT_MS-Date.now()))};signal.addEventListener("abort",expire);for(const type of STREAM_WAKE_EVENTS)
-globalThis.addEventListener?.(type,wake,true);const result=await Promise.race([...promises.filter(Boolean),expired]);clearTimeout(timer);signal.removeEventListener(
-"abort",expire);for(const type of STREAM_WAKE_EVENTS)globalThis.removeEventListener?.(type,wake,true);signal.throwIfAborted();return result}};function connectionLost(){
-return new TypeError("Failed to fetch")}function eitherSignal(controller,signal){if(signal&&AbortSignal.any)return AbortSignal.any([signal,controller.signal]);signal?.
-addEventListener("abort",()=>controller.abort(signal.reason),{once:true});return controller.signal}var READ_AHEAD_BYTES=64<<10;var BODY_METHODS=["arrayBuffer","blob","bytes","formData","json","text"];function pageResponse(reader,{response,kept},url,init){const headers=new Headers(
+const response=progress.response;const kept=this.#handle.noteNode(response);this.#handle.update({needsCookies:false});if(kept){this.#useBody(response)}else{this.#detach();
+this.#handle.forget();if(this.#handle.statusOf(response)===GATEWAY_ERROR&&!response.redirected)this.#handle.cancel()}return{response,kept}}async read(){const{chunk}=await this.#await(
+this.#readConnection());if(chunk)this.#offset+=chunk.length;else this.#release();return chunk}#release(){if(this.#lifetime.signal.aborted)return;this.#detach();
+this.#handle.forget();this.#handle.cancelOnce()}cancel(reason){if(this.#lifetime.signal.aborted)return;this.#disconnect(reason);if(!this.#sentRequest&&!this.#body)
+return;this.#handle.forget();this.#handle.cancel()}#onAbort=()=>this.cancel(this.#signal?.reason);#onPageHide=({persisted})=>{if(this.#handle.name)return;if(!persisted)
+this.#handle.cancelOnce();else if(this.#body&&!this.#cached)this.#pause()};#pause(){this.#cached=new Promise(resolve=>addEventListener("pageshow",resolve,{once:true})).
+then(()=>{this.#cached=void 0});this.#handle.cancelUnlessResumed();this.#connection.abort(connectionLost())}#pageHideListeners=[this.#onPageHide,this.#onPageHide.
+bind(this)];#detach(){this.#lifetime.abort(this.error);_ResumingReader.#active.delete(this.#handle.state.id);this.#signal?.removeEventListener("abort",this.#onAbort);
+for(const listener of this.#pageHideListeners)globalThis.removeEventListener?.("pagehide",listener)}#disconnect(reason){this.error=reason;this.#detach();this.#connection.
+abort()}async#request(send){const start=Date.now();this.#sentRequest=true;try{const response=await send(eitherSignal(this.#connection,this.#signal));this.#handle.
+dropEarlierRun(response);if(FRONT_DOOR_GAVE_UP.includes(response.status)&&!this.#handle.isEchoedBy(response)&&!response.redirected){this.#frontDoorError=response}
+const repeatedByBrowser=response.headers.has(`${STREAM_HEADER}-repeat`)&&this.#handle.noteNode(response);return repeatedByBrowser||this.#frontDoorError?{error:connectionLost()}:
+{response}}catch(error){this.#failedAtOnce=Date.now()-start<OFFLINE_FAILURE_MS;return{error}}}#useBody({body,headers}){this.#body=body?.getReader();this.#padding=
+Number(headers.get(`${STREAM_HEADER}-padding`))}async#readConnection(){try{for(const body=this.#body;;){const received=(await body?.read())?.value;if(!received||
+body!==this.#body)return{};const chunk=received.subarray(this.#padding);this.#padding-=received.length-chunk.length;if(chunk.length>0)return{chunk}}}catch(error){
+return{error}}}async#await(pending){const policy=new ResumePolicy(this.#ordinary&&!this.#body);let delay=policy.nextSilence();let failure;let reachable=true;while(delay!==
+void 0){const outcome=await this.#race([pending],delay)??await this.#resume(pending,policy.timeout);const{status,response}=outcome;if("error"in outcome){failure??=
+outcome.error;pending=void 0;delay=policy.connectionFailed()}else if(!("status"in outcome)||response&&!this.#body){return outcome}else if(this.#frontDoorError&&
+!this.#confirmed&&status!==403){break}else if(status===void 0){delay=this.#failedAtOnce?void 0:policy.unreachable()}else if(status===410&&this.#body){break}else{
+delay=policy.responded(status,{failed:!pending,...this.#knowledge})}reachable=status!==void 0;if(response){this.#useBody(response);pending=this.#readConnection()}
+if(pending)delay??=policy.nextSilence()}if(this.#frontDoorError&&!this.#body)return{response:this.#frontDoorError};this.#disconnect(failure??connectionLost());this.#handle.
+forget();if(this.#handle.state.node)this.#handle.cancel();else if(!reachable&&this.#sentRequest)this.#handle.cancelUnconfirmed();throw this.error}get#knowledge(){
+const nodeLikelyAlive=this.#confirmed&&this.#frontDoorError?.status!==502;return{confirmed:this.#confirmed,nodeKnown:Boolean(this.#handle.state.node),nodeLikelyAlive}}#isReplacedError({
+headers}){const original=new URLSearchParams(headers.get(`${STREAM_HEADER}-original`)??"");return!this.#body&&Number(original.get("status"))===this.#frontDoorError?.
+status}async#resume(pending,timeout){if(this.#cached)await this.#cached;let unused=new AbortController;try{const attempt=this.#handle.resume(this.#offset,unused.
+signal).then(resumed=>resumed&&{resumed});const outcome=await this.#race([pending,attempt],timeout);if(!outcome||!("resumed"in outcome))return outcome??{status:void 0};
+const status=this.#isReplacedError(outcome.resumed)?410:this.#handle.statusOf(outcome.resumed);this.#failedAtOnce=false;this.#confirmed||=status===200||status===
+202&&!outcome.resumed.headers.has(`${STREAM_HEADER}-waiting`);if(status!==200)return{status};[this.#connection,unused]=[unused,this.#connection];return{status,response:outcome.
+resumed}}finally{unused.abort()}}async#race(promises,timeout){const{signal}=this.#lifetime;signal.throwIfAborted();if(timeout===0)return void 0;const start=Date.
+now();let expire=()=>{};const expired=new Promise(resolve=>{expire=()=>resolve(void 0)});let timer=setTimeout(expire,timeout);const wake=({type})=>{if(type==="v\
+isibilitychange"&&globalThis.document?.hidden)return;clearTimeout(timer);timer=setTimeout(expire,Math.max(0,start+MIN_WAIT_MS-Date.now()))};signal.addEventListener(
+"abort",expire);for(const type of STREAM_WAKE_EVENTS)globalThis.addEventListener?.(type,wake,true);const result=await Promise.race([...promises.filter(Boolean),
+expired]);clearTimeout(timer);signal.removeEventListener("abort",expire);for(const type of STREAM_WAKE_EVENTS)globalThis.removeEventListener?.(type,wake,true);signal.
+throwIfAborted();return result}};function connectionLost(){return new TypeError("Failed to fetch")}function eitherSignal(controller,signal){if(signal&&AbortSignal.
+any)return AbortSignal.any([signal,controller.signal]);signal?.addEventListener("abort",()=>controller.abort(signal.reason),{once:true});return controller.signal}var READ_AHEAD_BYTES=64<<10;var BODY_METHODS=["arrayBuffer","blob","bytes","formData","json","text"];function pageResponse(reader,{response,kept},url,init){const headers=new Headers(
 [...response.headers].filter(([name])=>!name.startsWith(STREAM_HEADER)));const fields={headers,url:response.url.replace(/[?&]aqueduct_stream=[0-9a-f]{32}&?$/,"")};
 if(!kept)return withFields(response,fields);let{status,statusText,redirected,type}=response;const original=response.headers.get(`${STREAM_HEADER}-original`);if(original){
 for(const[name,value]of new URLSearchParams(original)){if(name==="status")status=Number(value);else if(value)headers.set(name,value);else headers.delete(name)}if(status!==
@@ -398,8 +403,9 @@ event))};this.#inner.onerror=({error})=>{if(this.#mayFallBack&&error instanceof 
 const{url,binaryType}=this.#inner;this.#inner.onclose=null;this.#inner=Object.assign(new NativeWebSocket(url,this.#protocols),{binaryType});this.#forwardEvents();
 console.warn(`Aquifer: using a plain socket for ${new URL(url).pathname}: ${cause.message}. The script's data-exclude skips this attempt.`)}};function wantsReplay(url,protocols){
 if(NEEDS_PLAIN_SOCKET.test([url.search,...protocols].join(" ")))return false;if(protocols.includes(SUBPROTOCOL))return false;reportUnlisted("socket",url);return url.
-host===location.host&&isCovered(url.pathname)}if(!("ResumingWebSocket"in globalThis)){readPaths(globalThis.document?.currentScript?.dataset??{});const members={
-...Object.getOwnPropertyDescriptors(SocketBase.prototype),...Object.getOwnPropertyDescriptors(PageSocket.prototype)};Object.defineProperties(PageSocket.prototype,
-members);Object.assign(PageSocket,SocketBase);Object.defineProperty(PageSocket,"name",{value:"WebSocket"});Object.assign(globalThis,{WebSocket:PageSocket,ResumingWebSocket});
-Object.defineProperty(ReplayEventSource,"name",{value:"EventSource"});Object.assign(globalThis,{fetch:replayFetch,EventSource:ReplayEventSource,resumeAnswer});guardOfflineListener()}
+host===location.host&&isCovered(url.pathname)}if(!("ResumingWebSocket"in globalThis)){readPaths(SCRIPT_TAG.dataset??{});const members={...Object.getOwnPropertyDescriptors(
+SocketBase.prototype),...Object.getOwnPropertyDescriptors(PageSocket.prototype)};Object.defineProperties(PageSocket.prototype,members);Object.assign(PageSocket,
+SocketBase);Object.defineProperty(PageSocket,"name",{value:"WebSocket"});Object.defineProperty(ResumingWebSocket,"name",{value:"ResumingWebSocket"});Object.assign(
+globalThis,{WebSocket:PageSocket,ResumingWebSocket});Object.defineProperty(ReplayEventSource,"name",{value:"EventSource"});Object.assign(globalThis,{fetch:replayFetch,
+EventSource:ReplayEventSource,resumeAnswer});guardOfflineListener()}
 })();

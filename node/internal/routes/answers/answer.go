@@ -22,6 +22,7 @@ type Answer struct {
 	secretHash  string
 	connections []*Connection // oldest first
 	attempt     *Attempt      // nil unless the request is running
+	uploading   func() bool   // may be nil
 	heldSince   time.Time
 	expiry      *time.Timer // nil while there is a connection
 	departure   *time.Timer // runs from CancelAfter until the next resume
@@ -53,11 +54,25 @@ func (a *Answer) SetRunning(attempt *Attempt) {
 	}
 }
 
+// SetUpload records how to find out whether the request's body is still incomplete. incomplete must not call the Table.
+func (a *Answer) SetUpload(incomplete func() bool) {
+	a.table.mu.Lock()
+	defer a.table.mu.Unlock()
+	a.uploading = incomplete
+}
+
+// Waiting reports whether a lost connection would end the request.
+func (a *Answer) Waiting() bool {
+	a.table.mu.Lock()
+	defer a.table.mu.Unlock()
+	return a.attempt == nil && a.kept == nil || a.uploading != nil && a.uploading()
+}
+
 // End records that the request has ended. err is why it has no response, or nil.
 func (a *Answer) End(err error) {
 	a.table.mu.Lock()
 	defer a.table.mu.Unlock()
-	a.attempt = nil // it would keep the whole request in memory
+	a.attempt, a.uploading = nil, nil // they would keep the whole request in memory
 	if a.kept == nil {
 		a.failure = err
 		close(a.decided)
@@ -73,7 +88,7 @@ func (a *Answer) Cancel() {
 }
 
 // CancelAfter calls Cancel after a delay, unless the client resumes first. A response that has ended by then costs the backend
-// nothing, and stays for the usual time.
+// nothing, and stays. So does a request without a response, because a browser would repeat it if its connection closed.
 func (a *Answer) CancelAfter(delay time.Duration) {
 	a.table.mu.Lock()
 	defer a.table.mu.Unlock()
@@ -81,7 +96,7 @@ func (a *Answer) CancelAfter(delay time.Duration) {
 	timer = time.AfterFunc(delay, func() {
 		a.table.mu.Lock()
 		defer a.table.mu.Unlock()
-		if a.departure == timer && a.listed() && (a.kept == nil || a.filling) {
+		if a.departure == timer && a.listed() && a.filling {
 			a.hangUp()
 		}
 	})

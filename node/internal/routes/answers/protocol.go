@@ -34,6 +34,8 @@ const (
 	NodeHeader = IDHeader + "-Node"
 	// PendingHeader has the tag of the node that has a request whose response has not begun. Such a request may still move.
 	PendingHeader = IDHeader + "-Pending"
+	// WaitingHeader marks such a request while a lost connection would end it, because it is queued or still uploading.
+	WaitingHeader = IDHeader + "-Waiting"
 	// RepeatHeader marks the rejection of a GET that is already running.
 	RepeatHeader = IDHeader + "-Repeat"
 	// FiniteHeader marks a resumed response that is no standing stream, so that a stopping node relays it to its end.

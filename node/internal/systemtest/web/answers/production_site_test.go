@@ -2,6 +2,7 @@ package answers_test
 
 import (
 	"crypto/rand"
+	"io"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -88,6 +89,10 @@ func TestCachedPageHasThirtySecondsToReturn(t *testing.T) {
 
 		p = s.newPage("POST", "events=20").send(entry).read(1).enterCache(other).away(time.Minute)
 		p.resume(entry, 200).expectWhole(events(20, 0)) // it had ended in time
+
+		p = s.newPage("POST", "think=40&events=1").start(entry).enterCache(other)
+		time.Sleep(45 * time.Second)
+		p.resume(entry, 200).expectWhole(events(1, 0)) // a browser would repeat a request that is cut before its headers
 	})
 }
 
@@ -117,4 +122,26 @@ func TestFrontDoorMayKeepTheSitesFolder(t *testing.T) {
 		}
 		s.expectBackend(1, 0)
 	})
+}
+
+func TestRequestThatWouldEndWithItsConnectionSaysSo(t *testing.T) {
+	atOneNode(t, func(s *site, n *nodetest.Node) {
+		running := s.ordinaryPage("think=9").start(n).resume(n, 202).expectHeader(answers.WaitingHeader, "")
+		s.ordinaryPage("think=9").start(n).resume(n, 202).expectHeader(answers.WaitingHeader, "true").cancel(n, 204)
+		running.cancel(n, 204)
+		time.Sleep(time.Minute)
+
+		p := s.ordinaryPage("think=9")
+		body, uploader := io.Pipe()
+		defer uploader.Close()
+		r, _ := http.NewRequestWithContext(s.t.Context(), "POST", "http://a.test:3000/api/upload?think=9&aqueduct_stream="+p.id+"&", body)
+		r.ContentLength = 8 << 20
+		go s.Transport(p.machine).RoundTrip(r)
+		uploader.Write(make([]byte, 4<<20))
+		time.Sleep(time.Second)
+		p.resume(n, 202).expectHeader(answers.WaitingHeader, "true")
+		uploader.Write(make([]byte, 4<<20))
+		time.Sleep(time.Second)
+		p.resume(n, 202).expectHeader(answers.WaitingHeader, "").cancel(n, 204)
+	}, func(c *node.Config) { c.Targets.Default.MaxConcurrent = 1 })
 }
