@@ -30,12 +30,13 @@ func TestOutageIsShown(t *testing.T) {
 	p.see("The jobs and calls", "20 jobs")
 }
 
-func TestPauseNamesAMemberThatIsDown(t *testing.T) {
+// A member that refuses connections has stopped, and gets the pause when it starts. This one may still be running.
+func TestPauseNamesAMemberThatIsUnreachable(t *testing.T) {
 	t.Parallel()
-	down := startNode(t)
-	down.stop()
+	down := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	t.Cleanup(down.Close)
 	n := startNode(t, "AQUIFER_PEER_SECRET=a secret of all the nodes", "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ID=node-a",
-		"AQUIFER_CLUSTER_SELF_ADDR=SELF", "AQUIFER_CLUSTER_MEMBERS=node-a=SELF,node-b="+down.url)
+		"AQUIFER_CLUSTER_SELF_ADDR=SELF", "AQUIFER_CLUSTER_MEMBERS=node-a=SELF,node-b="+down.URL)
 	_, err := n.client.LimitTarget(t.Context(), "search.example.com", client.TargetLimits{RPS: new(20.0)})
 	check(t, err)
 	p := openConsole(n, "#/targets")
