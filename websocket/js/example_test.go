@@ -18,6 +18,6 @@ func Example() {
 
 	response := httptest.NewRecorder()
 	mux.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/aquifer.mjs", http.NoBody))
-	fmt.Println(strings.Contains(response.Body.String(), "export class ResumingWebSocket"))
+	fmt.Println(strings.Contains(response.Body.String(), "ResumingWebSocket"))
 	// Output: true
 }

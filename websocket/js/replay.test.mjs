@@ -182,3 +182,9 @@ for (const [name, { delay = 0, closes, emits }, want] of [
     assert.deepEqual(f.payloads().map(({ $text }) => $text), ["2probe", "5", ...want]);
   });
 }
+
+test("the bundled module has the documented exports", async () => {
+  const source = readFileSync(new URL("generated/module.js", import.meta.url), "base64");
+  const bundled = await import(`data:text/javascript;base64,${source}`);
+  for (const name of ["Session", "ResumingWebSocket", "replayFetch", "resumeAnswer", "ReplayEventSource"]) assert.equal(typeof bundled[name], "function", name);
+});
