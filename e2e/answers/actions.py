@@ -60,6 +60,8 @@ async def check_back(browser: Browser, page: str) -> bool:
         await asyncio.sleep(3)
         answer = await chat.answer()
     whole = answer == await expected
+    if not whole:
+        progress(f"{chat.host} after Back:\n  got  {answer}\n  want {await expected}")
     return goal(whole and chat.runs() == 1, f"{page} in {browser.name} after Back: whole {whole}, {chat.runs()} runs")
 
 
@@ -96,5 +98,5 @@ async def check_rollback(browser: Browser, aquifer: Path, old: Path) -> bool:
             chats = [later, running, cut, cut_early]
             ends = [(await chat.answer()).end.partition(":")[0] for chat in chats]
             runs = [chat.runs() for chat in chats]
-    met = ends == ["done", *["TypeError"] * 3] and set(runs) == {1}
+    met = ends == ["done", "TypeError", "done", "done"] and set(runs) == {1}
     return goal(met, f"after a rollback, four POSTs in {browser.name} run {runs} times and end with {ends}")

@@ -62,7 +62,8 @@ async def main(args: argparse.Namespace) -> bool:
     async with AsyncExitStack() as stack:
         apps = [name for name in COMMANDS if name != "gradio" or name in args.only]
         deployments = {name: await stack.enter_async_context(deployed(name, args.aquifer)) for name in apps}
-        async with running_chromium(back_forward_cache=True) as chromium, running_firefox() as firefox:
+        trusted_keys = [deployment.key_hash() for deployment in deployments.values()]
+        async with running_chromium(trusted_keys) as chromium, running_firefox() as firefox:
             return await check(
                 args,
                 Browser("Chromium", partial(chromium_tab, chromium), deployments),

@@ -1,7 +1,10 @@
 """Runs an application behind Caddy twice: directly, and behind three clustered nodes."""
 
 import asyncio
+import base64
+import hashlib
 import itertools
+import subprocess
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
@@ -57,6 +60,13 @@ class Deployment:
         """Returns what the application has recorded under a prompt, with the times."""
         lines = (line.split(" ", 2) for line in Path(self.app.folder, "events").read_text().splitlines())
         return [(float(time), event) for name, time, event in lines if name == prompt]
+
+    def key_hash(self) -> str:
+        """Returns the hash of the public key that signs Caddy's certificates."""
+        certificate = next(Path(self.app.folder).rglob("intermediate.crt"))
+        pem = subprocess.check_output(["openssl", "x509", "-pubkey", "-noout", "-in", certificate], text=True)
+        key = base64.b64decode("".join(pem.splitlines()[1:-1]))
+        return base64.b64encode(hashlib.sha256(key).digest()).decode()
 
     async def replace_nodes(self, binary: Path) -> None:
         for node in self.nodes:

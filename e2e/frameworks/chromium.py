@@ -1,7 +1,7 @@
 """Runs Debian's Chromium under Playwright."""
 
 import shutil
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
 from playwright.async_api import BrowserContext, CDPSession, async_playwright
@@ -10,12 +10,17 @@ HOSTS = "MAP *.test 127.0.0.1, MAP *.localhost 127.0.0.1, MAP * ~NOTFOUND"
 
 
 @asynccontextmanager
-async def running_chromium(back_forward_cache: bool = False) -> AsyncIterator[BrowserContext]:
+async def running_chromium(trusted_keys: Sequence[str] = ()) -> AsyncIterator[BrowserContext]:
+    """trusted_keys has the hashes of the servers' CAs. It also turns on the back/forward cache.
+
+    An ignored certificate error would evict a page from that cache.
+    """
+    trust = f"--ignore-certificate-errors-spki-list={','.join(trusted_keys)}"
     async with async_playwright() as playwright:
         browser = await playwright.chromium.launch(
             executable_path=shutil.which("chromium"),
-            args=[f"--host-resolver-rules={HOSTS}", "--ignore-certificate-errors", "--disable-gpu"],
-            ignore_default_args=["--disable-back-forward-cache"] if back_forward_cache else [],
+            args=[f"--host-resolver-rules={HOSTS}", "--ignore-certificate-errors", trust, "--disable-gpu"],
+            ignore_default_args=["--disable-back-forward-cache"] if trusted_keys else [],
         )
         yield await browser.new_context(viewport={"width": 400, "height": 300})
 
