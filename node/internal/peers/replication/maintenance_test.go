@@ -102,17 +102,21 @@ func TestCopiesCountOnlyWhileValkeyKeepsThem(t *testing.T) {
 			before := a.submit(w.job("ada", "before"), "replicated")
 			w.Do(strings.Fields(c.harm)...)
 			a.awaitState(c.state)
-			a.submit(w.job("ada", "during"), "flush")
+			during := a.submit(w.job("ada", "during"), "flush")
+			w.until("the job has a copy", func() bool { return w.field(during, "holder") == "a" })
 			demanded := w.job("ada", "demanded")
 			demanded.WithDurability = "replicated"
 			if _, err := a.Submit(t.Context(), demanded); !fault.Is(err, fault.Unavailable) || !strings.Contains(err.Error(), c.state) {
 				t.Errorf("a demand for a copy got %v", err)
 			}
-			w.Do("DEL", prefix+"job:"+before) // an eviction
+			w.Do("DEL", prefix+"job:"+before, prefix+"held:a") // evictions
 			w.Do(strings.Fields(c.cure)...)
 			a.awaitCopied()
 			if w.field(before, "holder") != "a" {
 				t.Error("the evicted copy was not replaced")
+			}
+			if listed := fmt.Sprint(w.Do("ZRANGE", prefix+"held:a", "0", "-1")); !strings.Contains(listed, during) {
+				t.Errorf("the copy that has remained is not listed again, so no node would adopt it: %s", listed)
 			}
 		})
 	}

@@ -249,8 +249,7 @@ local function update(op, id, moves, keep, key, job, state, payload, order)
     if key ~= '' then call('SET', index(key), id, 'NX') end
   end
   if payload == '' and old[6] then call('HDEL', name, 'payload', 'large') end
-  local listed = op == 'set' and holder == me and not anyInbox and not finished and not wasFinished
-  if not listed then push(toHold, finished and string.format('%d', now + keep) or '0', id) end
+  push(toHold, finished and string.format('%d', now + keep) or '0', id) -- also repairs a list that Valkey has evicted
   if finished then
     call('PEXPIRE', name, keep)
     if key ~= '' then
