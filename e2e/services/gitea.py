@@ -154,7 +154,8 @@ def memory_mb(pid: int, field: str) -> float:
 
 
 async def measured_round_trip(arm: Arm) -> str:
-    async with server(arm), arm.front({"urls": [BACKEND]}) as pids:
+    # By default, a node with memory to spare lets 100 MB of garbage gather, which would hide a buffered body.
+    async with server(arm), arm.front({"urls": [BACKEND]}, GOGC="80") as pids:
         before = {pid: memory_mb(pid, "VmRSS") for pid in pids}
         result = await round_trip(arm, "huge", 500)
         growth = [round(memory_mb(pid, "VmHWM") - before[pid]) for pid in pids]
