@@ -301,10 +301,11 @@ bench-vllm: build ## Run agents on your own vLLM servers, through a node and SGL
 	PATH="$(CURDIR)/.tools/peers/vllm-router/bin:$$PATH" bin/aquifer-bench cache --vllm $(SERVERS) --peer sglang-router-tuned
 
 # A node's memory grows for its first 70 s at this rate, so a shorter soak would judge that growth.
+# Without GOGC, the 100 MB of garbage that a node allows would vary more than a leak.
 e2e: build ## Send jobs through the real binary with restarts; none may be lost or executed twice.
 	bin/aquifer-bench e2e --only node --forwarded --rounds 1 --jobs $(E2E_JOBS)
 	bin/aquifer-bench e2e --only node --rounds 1 --jobs $(E2E_JOBS) --durability sync
-	bin/aquifer-bench soak $(if $(LONG),,--duration 260s --restarts 4 --retention 5s --rate 200)
+	bin/aquifer-bench soak --env GOGC=80 $(if $(LONG),,--duration 260s --restarts 4 --retention 5s --rate 200)
 	$(if $(LONG),bin/aquifer-bench backlog)
 
 e2e-sdk: ## Run official SDKs directly and through a route; SHORT=1 judges no times, LONG=1 adds a 320 s call.
