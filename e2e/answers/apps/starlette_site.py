@@ -14,11 +14,16 @@ from sse_starlette import EventSourceResponse
 from mock_model import generate, record
 
 
-async def record_request(request: Request) -> None:
-    """Records a request without the random boundary of its form."""
+async def without_boundary(request: Request) -> tuple[bytes, str]:
+    """Returns a body without the random boundary of its form, and that boundary. Its length varies in Firefox."""
     boundary = request.headers.get("content-type", "").partition("boundary=")[2]
-    body = (await request.body()).replace(boundary.encode(), b"")
-    line = [request.method, str(request.url), sorted(request.headers.items()), hashlib.sha256(body).hexdigest()]
+    return (await request.body()).replace(boundary.encode(), b""), boundary
+
+
+async def record_request(request: Request) -> None:
+    body, boundary = await without_boundary(request)
+    headers = sorted(item for item in request.headers.items() if not boundary or item[0] != "content-length")
+    line = [request.method, str(request.url), headers, hashlib.sha256(body).hexdigest()]
     record("request", json.dumps(line).replace(boundary, ""))
 
 
@@ -70,7 +75,8 @@ async def login() -> Response:
 @shop.api_route("/echo", methods=["GET", "POST", "PUT"])
 async def echo(request: Request, status: int = 200, delay: int = 0) -> Response:
     await asyncio.sleep(delay)
-    body = "" if status == 204 else f"{request.method} {request.cookies} {len(await request.body())}"
+    received, _ = await without_boundary(request)
+    body = "" if status == 204 else f"{request.method} {request.cookies} {len(received)}"
     return Response(body, status, {"Access-Control-Allow-Origin": "*"}, "text/plain")
 
 
