@@ -22,9 +22,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
-// maxCancelDelay is how long an answer waits for an absent client in any case, in seconds.
-const maxCancelDelay = 300
-
 // answerFinder is an optional interface of a Cluster.
 type answerFinder interface {
 	// ToAnswerHolder is ToHolder for an answer.
@@ -44,8 +41,8 @@ func (h *handler) cancelAnswer(w http.ResponseWriter, r *http.Request) int {
 	if delay > 0 {
 		next, err = nextSecret(r)
 	}
-	if delay > maxCancelDelay {
-		err = fault.New(fault.Invalid, "delay must be at most %d seconds, got %d", maxCancelDelay, delay)
+	if delay > answers.MaxCancelSeconds {
+		err = fault.New(fault.Invalid, "delay must be at most %d seconds, got %d", answers.MaxCancelSeconds, delay)
 	}
 	if err != nil {
 		return h.fail(w, r, err)

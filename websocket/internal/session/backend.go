@@ -135,7 +135,7 @@ func (b *backend) onRawMessage(conn *socket.Conn, kind websocket.MessageType, da
 	if b.dropping {
 		return // the session is ending, and its marker stands for these messages
 	}
-	switch role := b.classify(heartbeats.FromBackend, e.Payload); {
+	switch role := b.trackMessage(heartbeats.FromBackend, e.Payload); {
 	case role == heartbeats.Other:
 		b.noteMessage()
 	case role == heartbeats.Ping && !b.onPing():
@@ -191,7 +191,7 @@ func (b *backend) forward() bool {
 	}
 	conn, e := b.conn, b.outbox.First().Envelope()
 	b.standIn.pageAt = time.Now()
-	role := b.classify(heartbeats.FromPage, e.Payload)
+	role := b.trackMessage(heartbeats.FromPage, e.Payload)
 	if role == heartbeats.Other {
 		b.commandAt, b.commandSentLast = time.Now(), true
 		b.ticket.Touch(b.commandAt)

@@ -69,6 +69,7 @@ func (b *backend) pageIsFrozen() bool {
 	return !b.holder.Away() && time.Since(b.standIn.pageAt) > max(b.HoldGrace, b.MaxHoldTime)
 }
 
+// answerUpTo makes the node answer the pings up to this number that the page has not answered.
 func (b *backend) answerUpTo(s *standIn, ping int) {
 	s.overdue = max(s.overdue, ping)
 	if s.owesPong() && b.TakesCommands() && !b.forwarding {
@@ -76,8 +77,8 @@ func (b *backend) answerUpTo(s *standIn, ping int) {
 	}
 }
 
-// classify returns the kind of the next message, and times the page's silence if the backend expects its pings.
-func (b *backend) classify(from heartbeats.Direction, payload []byte) heartbeats.Kind {
+// trackMessage returns the kind of the next message, and times the page's silence if the backend expects its pings.
+func (b *backend) trackMessage(from heartbeats.Direction, payload []byte) heartbeats.Kind {
 	s := b.standIn
 	role := s.Classify(from, payload)
 	switch {

@@ -5,6 +5,9 @@ import "time"
 // holdTime is how long an answer waits for a client that has vanished.
 const holdTime = 5 * time.Minute
 
+// MaxCancelSeconds limits the delay of Answer.CancelAfter, because the hold would end first.
+const MaxCancelSeconds = int64(holdTime / time.Second)
+
 // SetHoldTime replaces holdTime for all answers, during a shutdown.
 func (t *Table) SetHoldTime(d time.Duration) {
 	t.mu.Lock()
