@@ -57,7 +57,7 @@ func (h *handler) confineJob(q *job.Request) error {
 	return nil
 }
 
-// countRedrivenCall inspects a route's call again if it would not count: it is a peer's copy, or has come from another region.
+// countRedrivenCall inspects a route's call again if it would not count: v0.10.0 has copied it, or another region has sent it.
 func (h *handler) countRedrivenCall(q *job.Request) {
 	if q.Call == nil || q.Call.Crossed {
 		j := job.Job{Request: *q}

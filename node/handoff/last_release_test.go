@@ -13,6 +13,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -23,7 +24,7 @@ const releasedBatch = "testdata/released_batch.txt"
 
 var (
 	// leftOut lists the fields that encodeBatch removes on purpose.
-	leftOut = []string{"job.Request.Call"}
+	leftOut []string
 	// needsThisRelease lists the new fields whose jobs the last release must reject. Empty it after a release.
 	needsThisRelease []string
 )
@@ -77,8 +78,12 @@ func TestBatchLeavesOutOnlyTheListedFields(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := filledWithout(leftOut); !reflect.DeepEqual(got.Work, want) {
-		t.Errorf("send every field, or add it to leftOut\ngot  %+v %+v\nwant %+v %+v", got.Work[0].Job, got.Work, want[0].Job, want)
+	want := filledWithout(leftOut)
+	want[0].Job.Request.Call = nil // the receiver derives it
+	for i, want := range want {
+		if got := got.Work[i]; !reflect.DeepEqual(got, want) {
+			t.Errorf("send every field, or add it to leftOut\ngot  %+v %+v\nwant %+v %+v", got.Job, got, want.Job, want)
+		}
 	}
 	if !reflect.DeepEqual(work, filledWithout(nil)) {
 		t.Error("encodeBatch has changed the caller's job")
@@ -110,10 +115,14 @@ func testCodec(t *testing.T) codec {
 	return c
 }
 
+// filledWithout returns a queued job and an ended one.
 func filledWithout(fields []string) []store.Handed {
-	var h store.Handed
-	Fill(reflect.ValueOf(&h).Elem(), fields)
-	return []store.Handed{h}
+	work := make([]store.Handed, 2)
+	for i, status := range []job.Status{job.Queued, job.Completed} {
+		Fill(reflect.ValueOf(&work[i]).Elem(), fields)
+		work[i].State.Status = status
+	}
+	return work
 }
 
 // Fill gives every stored field a value, except those that skip names.

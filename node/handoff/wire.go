@@ -68,9 +68,10 @@ func newCodec() (codec, error) {
 func (w codec) encodeBatch(work []store.Handed) ([]byte, error) {
 	work = slices.Clone(work)
 	for i, h := range work {
-		if h.Job != nil {
+		// The peer derives the Call of a job that it will run from its own routes. An ended job may lack the body for that.
+		if h.Job != nil && !h.State.Phase().Ended() {
 			work[i].Job = new(*h.Job)
-			work[i].Job.Request.Call = nil // a peer may not know its fields, and derives it again
+			work[i].Job.Request.Call = nil
 		}
 	}
 	return w.enc.Marshal(batch{Version: wireVersion, Work: work})

@@ -45,8 +45,8 @@ type Request struct {
 	Web bool `cbor:"-"`
 	// Confined is set for the job of a user token. Neither it nor its webhook reaches a backend of a route with users or isolate_users.
 	Confined bool `cbor:"41,keyasint,omitempty"`
-	// Call is set for a request that has arrived through a route of this node. A job that is handed off loses it, and joins its
-	// tenant's main queue.
+	// Call is set for a request that has arrived through a route of this node. A handoff drops it unless the job has ended, and
+	// the receiver derives it again.
 	Call *Call `cbor:"27,keyasint,omitempty"`
 	// DefaultRetries is set if the client did not set max_retries. Only such a job gets ThrottleGrace.
 	DefaultRetries bool `cbor:"13,keyasint,omitempty"`

@@ -85,6 +85,18 @@ func TestResponseNeedsTheCredentialsInTheHeadersOfTheCall(t *testing.T) {
 	}, fixture.Route(0))
 }
 
+func TestPeersCopyOfAResponseNeedsTheCredentialsOfTheCall(t *testing.T) {
+	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
+		r.Target.Reply(nodetest.Text("private"))
+		id := r.StartViaRequest(http.MethodPost, "/via/api/chat", "", "Cookie", "id=ada").ID()
+		restartEach(r.Nodes)
+		for _, r.Node = range r.Nodes {
+			r.ReadResponse(id, "", "Cookie", "id=bob").Want(t, 403, "credentials")
+			r.ReadResponse(id, "", "Cookie", "id=ada").WantBody(t, "private")
+		}
+	}, fixture.Route(0))
+}
+
 // cutBodies is a transport that breaks the body of each route call after its first byte.
 type cutBodies struct{ http.RoundTripper }
 

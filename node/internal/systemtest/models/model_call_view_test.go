@@ -1,7 +1,9 @@
 package models_test
 
 import (
+	"net/http"
 	"testing"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
@@ -21,4 +23,20 @@ func TestJobShowsModelTokensAndWhetherItCanBeRedriven(t *testing.T) {
 			}
 		}
 	}, fixture.DefaultRoute)
+}
+
+func TestPeersCopyOfACallKeepsItsModelAndCountsWhenRedriven(t *testing.T) {
+	playTeamCluster(t, func(t *testing.T, s *teamStage, nodes []*nodetest.Node) {
+		id := s.send("app", teamPath, teamCall, "Idempotency-Key", "k").Want(t, http.StatusOK, "").ID()
+		restartEach(nodes)
+		for _, s.Node = range nodes {
+			s.As("admin", "POST", "/jobs/"+id+"/redrive", "").Want(t, http.StatusCreated, "")
+		}
+		s.Until(10*time.Minute, "the redriven calls", func() bool { return s.executed.Load() == 4 })
+		time.Sleep(time.Minute)
+		s.As("admin", "GET", "/usage?model=m", "").Want(t, http.StatusOK, `"calls":4`)
+		for _, s.Node = range nodes {
+			s.As("admin", "GET", "/jobs/"+id, "").Want(t, http.StatusOK, `"model":"m"`)
+		}
+	})
 }
