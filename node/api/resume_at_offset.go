@@ -49,7 +49,7 @@ func (h lookup) response(w http.ResponseWriter, r *http.Request) int {
 	r = r.Clone(r.Context())
 	r.Header.Set(apiKeyHeader, cmp.Or(routing.APIKey(r.Header), r.Header.Get(apiKeyHeader)))
 	if _, fromPeer := cluster.HopOf(r); !fromPeer {
-		presented := routing.Presented(r.Header)
+		presented := routing.Presented(r.Header) // v0.10.0 skips its check if the header is empty
 		r.Header.Set(credentialsHeader, cmp.Or(string(presented), "none"))
 	}
 	waiter := h.Clients.NewWaiter(nil)
@@ -130,13 +130,12 @@ func mayRead(r *http.Request, s job.Snapshot) error {
 }
 
 // hasCredentialsOf reports whether a reader has presented the API key and the other credentials in a route call's headers. Clients
-// do not repeat the call's query, and a peer of an earlier release forwards only the API key. On a route with API keys, the client's
-// API key is a token, which the node has already checked.
+// do not repeat the call's query. On a route with API keys, the client's API key is a token, which the node has already checked.
 func hasCredentialsOf(h http.Header, q *job.Request) bool {
 	caller := job.Request{UserID: q.UserID, Headers: []job.Header{{Name: "Authorization", Value: h.Get(apiKeyHeader)}}}
 	presented := routing.Credentials(h.Get(credentialsHeader))
 	sameKey := routing.UsesBackendKeys(q) || job.TenantOf(&caller) == job.TenantOf(q)
-	return sameKey && (presented == "" || presented.Include(routing.CredentialsOf(q)))
+	return sameKey && presented.Include(routing.CredentialsOf(q))
 }
 
 func otherAttempt(asked, latest int) error {

@@ -80,7 +80,9 @@ func (s *Service) reloadCluster(ctx context.Context, force bool) []client.NodeRe
 			return outcomeOf(s.NodeID, reloaded, err), nil
 		},
 		Member: func(ctx context.Context, id string) (client.NodeReload, error) {
-			return s.reloadNode(ctx, id, s.addressOf(id), force)
+			var reloaded client.Reloaded
+			err := s.send(ctx, http.MethodPost, id, s.addressOf(id)+"/reload"+forceQuery(force), &reloaded)
+			return outcomeOf(id, reloaded, err), err
 		},
 	})
 	nodes := result.All()
@@ -95,13 +97,6 @@ func (s *Service) reloadCluster(ctx context.Context, force bool) []client.NodeRe
 		}
 	}
 	return nodes
-}
-
-// reloadNode reloads the node at a base URL. id is "" if it is not known.
-func (s *Service) reloadNode(ctx context.Context, id, url string, force bool) (client.NodeReload, error) {
-	var result client.Reloaded
-	err := s.send(ctx, http.MethodPost, id, url+"/reload"+forceQuery(force), &result)
-	return outcomeOf(cmp.Or(id, result.Node), result, err), err
 }
 
 func outcomeOf(id string, result client.Reloaded, err error) client.NodeReload {
@@ -125,20 +120,11 @@ func (s *Service) reloadRegion(ctx context.Context, region string, force bool) (
 			break
 		}
 	}
-	expected := r.Nodes
-	switch {
-	case errors.Is(err, errOlderRelease): // such nodes reload only themselves, and a load balancer may hide some
-		nodes = inParallel(urls, func(url string) client.NodeReload {
-			outcome, _ := s.reloadNode(ctx, "", url, force) // it has the error
-			return outcome
-		})
-		known, _ := s.askRegion(ctx, region) // the listed nodes then have to do
-		expected = max(expected, len(known))
-	case err != nil:
+	if err != nil {
 		return nil, err
 	}
-	if len(nodes) < expected {
-		nodes = append(nodes, client.NodeReload{Error: fmt.Sprintf("the reload has reached only %d of %d nodes", len(nodes), expected)})
+	if len(nodes) < r.Nodes {
+		nodes = append(nodes, client.NodeReload{Error: fmt.Sprintf("the reload has reached only %d of %d nodes", len(nodes), r.Nodes)})
 	}
 	return nodes, nil
 }
