@@ -50,6 +50,10 @@ func (s *Service) serveReload(w http.ResponseWriter, r *http.Request, force bool
 			return s.reloadRegion(ctx, name, force)
 		},
 	})
+	for _, region := range result.Retired {
+		warning := "the drained region " + region + " has not responded; if it still runs, it has not reloaded"
+		result.Self[0].Warnings = append(result.Self[0].Warnings, warning)
+	}
 	result.Regions[s.Census.Region] = result.Self
 	var nodes []client.NodeReload
 	for region, outcomes := range result.Regions {

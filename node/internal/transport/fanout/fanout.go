@@ -87,6 +87,8 @@ type Result[R any] struct {
 	Members, Regions map[string]R
 	// Missing lists the members and regions in the scope that have not served the request, ordered by String.
 	Missing []Missing
+	// Retired has the sorted names of the drained regions that have not responded. They have no jobs, so they are not missing.
+	Retired []string
 }
 
 // All returns the responses of this node, the members and the regions, in that order.
@@ -132,7 +134,7 @@ func Ask[R any](ctx context.Context, p *Peers, q Request[R]) (result Result[R], 
 		asking.Go(func() { result.Members, members = askMembers(ctx, p, q) })
 	}
 	if p != nil && q.Scope == Fleet {
-		asking.Go(func() { result.Regions, regions = askRegions(ctx, p, q) })
+		asking.Go(func() { result.Regions, regions, result.Retired = askRegions(ctx, p, q) })
 	}
 	if q.Self != nil {
 		result.Self, err = q.Self(ctx)
@@ -159,7 +161,7 @@ func askMembers[R any](ctx context.Context, p *Peers, q Request[R]) (_ map[strin
 	return responses, missing
 }
 
-func askRegions[R any](ctx context.Context, p *Peers, q Request[R]) (_ map[string]R, missing []Missing) {
+func askRegions[R any](ctx context.Context, p *Peers, q Request[R]) (_ map[string]R, missing []Missing, retired []string) {
 	listed := p.Regions.PeerIDs()
 	lost, err := p.Census.Lost(q.Results)
 	if err != nil {
@@ -172,11 +174,14 @@ func askRegions[R any](ctx context.Context, p *Peers, q Request[R]) (_ map[strin
 		}
 	}
 	for name, err := range failures {
-		if !p.Census.Retired(name) {
+		if p.Census.Retired(name) {
+			retired = append(retired, name)
+		} else {
 			missing = append(missing, Missing{Region: name, Err: err})
 		}
 	}
-	return responses, missing
+	slices.Sort(retired)
+	return responses, missing, retired
 }
 
 func askEach[R any](

@@ -46,6 +46,18 @@ func TestDrainMovesJobsResultsAndKeysToTheNearestRegion(t *testing.T) {
 	})
 }
 
+func TestReloadWarnsOfADrainedRegionThatDoesNotRespond(t *testing.T) {
+	eachSize(t, func(t *testing.T, w *world) {
+		w.retire()
+		time.Sleep(time.Minute) // until ord has noticed
+		got, err := w.ord[0].Client().ReloadFleet(t.Context())
+		failed := slices.ContainsFunc(got.Nodes, func(n client.NodeReload) bool { return n.Region == "ams" })
+		if err != nil || failed || strings.Count(fmt.Sprint(got.Nodes), "the drained region ams has not responded") != 1 {
+			t.Errorf("got %+v, %v", got, err)
+		}
+	})
+}
+
 func TestOrderHoldsForAClientThatLeavesADrainedRegion(t *testing.T) {
 	eachSize(t, func(t *testing.T, w *world) {
 		var ids, want []string
