@@ -50,7 +50,7 @@ func batchScenarios(lines int) []batchScenario {
 		},
 		{
 			name: "valkey-share", nodes: 3, lines: 40, answerBytes: largeAnswerBytes, replicated: true,
-			before: func(r *batchRun) step { return inOrder(r.limitValkey, r.uploadSpare) },
+			prepare: (*batchRun).limitValkey, before: func(r *batchRun) step { return r.uploadSpare },
 			faults: func(r *batchRun) step { return r.fullShare("of Valkey") },
 		},
 	}

@@ -24,9 +24,10 @@ func (r *batchRun) limitStores() error {
 	return nil
 }
 
-// limitValkey sets the maxmemory of Valkey, and waits until the nodes have read it.
-func (r *batchRun) limitValkey(ctx context.Context) error {
-	return inOrder(r.valkey.command("CONFIG SET maxmemory "+strconv.Itoa(smallStoreBytes)), after(2*time.Second))(ctx)
+// limitValkey limits Valkey from its start, because an idle node would notice a change only after ten seconds.
+func (r *batchRun) limitValkey() error {
+	r.valkey.Args = append(r.valkey.Args, "--maxmemory", strconv.Itoa(smallStoreBytes))
+	return nil
 }
 
 // uploadSpare stores a file that takes most of the user's space.
