@@ -92,6 +92,37 @@ func TestLimitSurvivesManyHandoffs(t *testing.T) {
 	}
 }
 
+// heirOf returns a node that has adopted the limit of one with four workers and cached probes.
+func heirOf(overload page) *site {
+	s := newSite(4, 0)
+	s.fixedPing.Took = ms
+	s.overload(overload, 300)
+	s.run(2 * minute)
+	heir := newSite(4, 0)
+	heir.now, heir.events, heir.fixedPing = s.now, nil, s.fixedPing
+	heir.Plain.Share(s.Plain.Share(congestion.Learned{}, s.now), s.now)
+	return heir
+}
+
+func TestCallsBehindThoseOfAPeerAreNoLongPolls(t *testing.T) {
+	for _, backlog := range []time.Duration{3 * second, 6 * second, 12 * second} {
+		s := heirOf(page{cost: second})
+		s.backlog(backlog)
+		p := s.add(page{cost: second}, 300)
+		if s.run(2 * minute); s.peak > 24 || p.busy(2*minute) < 3.2 {
+			t.Errorf("behind %v, %.1f workers were busy, with up to %d calls in flight", backlog, p.busy(2*minute), s.peak)
+		}
+	}
+}
+
+func TestPagesThatAreSlowerThanAPeersKeepTheWorkersBusy(t *testing.T) {
+	s := heirOf(page{cost: 100 * ms})
+	p := s.add(page{cost: 2 * second}, 300)
+	if s.run(minute); s.peak > 24 || p.busy(minute) < 3.2 {
+		t.Errorf("%.1f workers were busy, with up to %d calls in flight", p.busy(minute), s.peak)
+	}
+}
+
 func TestOldLimitOfAPeerIsIgnored(t *testing.T) {
 	s := newSite(0, ms)
 	s.Plain.Share(congestion.Learned{Ping: ms, Limit: 2, At: s.now.Add(-minute)}, s.now)

@@ -58,6 +58,7 @@ type Plain struct {
 
 	pings    pings
 	doubt    doubt
+	adopted  adopted
 	failures failures
 	polls    polls
 	proof    proof
@@ -78,6 +79,9 @@ func (p *Plain) kindOf(c *Call, now time.Time) *kindState {
 		p.kinds[c.Kind] = k
 	}
 	k.usedAt, k.usual, k.longest = now, c.Usual, c.Longest
+	if k.usual == 0 && p.adopted.covers(now) {
+		k.usual, k.longest = p.adopted.longest, p.adopted.longest
+	}
 	p.dropVoidEvidence(k, now)
 	switch l := &k.limit; {
 	case l.state != open:
@@ -218,6 +222,9 @@ func (p *Plain) Done(c *Call, o Outcome, now time.Time) {
 		c.Result.Waited = limited || c.lane == short
 	}
 	p.doubt.correct(c)
+	if c.lane != polling && p.adopted.covers(c.sent) {
+		c.Result.Took = min(c.Result.Took, p.adopted.longest)
+	}
 	c.kind.allEnds++
 	switch c.lane {
 	case short:
