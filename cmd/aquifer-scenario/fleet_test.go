@@ -165,7 +165,7 @@ func TestLostJobsFailTheScenario(t *testing.T) {
 	o := played(t, 3*time.Second, func(ctx context.Context, w *testbed) error { // lost jobs never settle
 		return crashWithWork(ctx, w, false)
 	})
-	if o.Passed || o.Lost == 0 || o.Completed+o.Lost != o.Sent || !strings.Contains(strings.Join(o.Faults, "\n"), "accepted by n2") {
+	if o.Passed || o.Lost == 0 || o.Completed+o.Lost != o.Accepted || !strings.Contains(strings.Join(o.Faults, "\n"), "accepted by n2") {
 		t.Errorf("%+v", o)
 	}
 }
