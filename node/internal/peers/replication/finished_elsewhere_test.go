@@ -57,7 +57,9 @@ func TestOlderSnapshotRepeatsNothingThatARetiredNodeHasFinished(t *testing.T) {
 			w.until("the copies are adopted", func() bool { return w.number("EXISTS", prefix+"inbox:a", prefix+"inbox:b") == 0 })
 			c.cable.mend()
 
-			w.awaitCopies(ids, "finished", "1")
+			for _, id := range ids { // b deletes the unfinished copies if it has seen in time that a had no work left
+				w.until("a copy is finished or deleted", func() bool { return w.field(id, "finished") == "1" || w.field(id, "holder") == "" })
+			}
 			w.checkSentOnce(len(ids))
 			w.awaitWebhooks(len(ids))
 			for _, id := range ids {
