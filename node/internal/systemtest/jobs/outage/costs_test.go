@@ -55,8 +55,11 @@ func TestHeldWorkDoesNotDelayAStop(t *testing.T) {
 func TestStopOutlastsABriefRestartOfTheTarget(t *testing.T) {
 	play(t, func(t *testing.T, s *fixture.Stage) {
 		submit(s, 30, 1)
-		time.AfterFunc(2*time.Second, s.Target.Stop)
-		time.AfterFunc(3*time.Second, s.Target.Start)
+		time.AfterFunc(2*time.Second, func() {
+			s.Target.Stop()
+			time.Sleep(time.Second)
+			s.Target.Start()
+		})
 		s.Node.Stop()
 		s.WantTargetRequests(31)
 	}, fixture.Takes(5, 1))
