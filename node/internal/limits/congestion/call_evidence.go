@@ -55,6 +55,7 @@ func (p *Plain) judgeDuration(c *Call, now time.Time) {
 	k := c.kind
 	limit, _, _ := p.blamed(c)
 	unheld := limit == &k.limit && p.limit.state == open && now.Sub(k.heldAt) > pollTime
+	// A call behind those of a peer is late even without company, which refutes nothing.
 	if c.Result.Rebase = k.lateness.mark(c, now) && !p.adopted.covers(c.sent) && k.lateness.slowByItself(c, unheld, now); c.Result.Rebase {
 		p.apply(evidence{verdict: refuted}, limit, fromCalls, now)
 	} else {

@@ -46,12 +46,14 @@ func (p *Plain) Share(l Learned, now time.Time) Learned {
 	}
 	if now.Sub(p.heldAt) < pollTime {
 		own.Limit = max(p.Slots()-len(p.running)+p.calls[ordinary], 1)
-		own.Longest = p.longestInFlight()
+		own.Longest = p.longestUsual()
 	}
 	return own
 }
 
-func (p *Plain) longestInFlight() (longest time.Duration) {
+// longestUsual returns Learned.Longest. A node that adopts it applies it to every unknown kind, so it would take long polls for late calls.
+// A backend with long polls therefore gets 0.
+func (p *Plain) longestUsual() (longest time.Duration) {
 	if p.calls[polling] > 0 {
 		return 0
 	}

@@ -222,7 +222,7 @@ func (p *Plain) Done(c *Call, o Outcome, now time.Time) {
 		c.Result.Waited = limited || c.lane == short
 	}
 	p.doubt.correct(c)
-	if c.lane != polling && p.adopted.covers(c.sent) {
+	if c.lane != polling && p.adopted.covers(c.sent) { // or a wait behind the peer's calls would become the usual duration
 		c.Result.Took = min(c.Result.Took, p.adopted.longest)
 	}
 	c.kind.allEnds++
