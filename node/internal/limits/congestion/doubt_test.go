@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 )
 
 // backlog gives the workers requests that have not passed the node, and that take them the given time.
@@ -92,11 +93,18 @@ func TestLimitSurvivesManyHandoffs(t *testing.T) {
 	}
 }
 
+// addPolls gives the site clients that each keep a long poll open.
+func (s *site) addPolls(path string, clients int) *page {
+	polls := s.add(page{cost: 25 * second, workers: new(workers)}, clients)
+	polls.url = kinds.Parse("GET", path, 0)
+	return polls
+}
+
 // heirOf returns a node that has adopted the limit of one with four workers and cached probes.
-func heirOf(overload page) *site {
+func heirOf(load func(*site)) *site {
 	s := newSite(4, 0)
 	s.fixedPing.Took = ms
-	s.overload(overload, 300)
+	load(s)
 	s.run(2 * minute)
 	heir := newSite(4, 0)
 	heir.now, heir.events, heir.fixedPing = s.now, nil, s.fixedPing
@@ -106,7 +114,7 @@ func heirOf(overload page) *site {
 
 func TestCallsBehindThoseOfAPeerAreNoLongPolls(t *testing.T) {
 	for _, backlog := range []time.Duration{3 * second, 6 * second, 12 * second} {
-		s := heirOf(page{cost: second})
+		s := heirOf(func(s *site) { s.overload(page{cost: second}, 300) })
 		s.backlog(backlog)
 		p := s.add(page{cost: second}, 300)
 		if s.run(2 * minute); s.peak > 24 || p.busy(2*minute) < 3.2 {
@@ -115,8 +123,44 @@ func TestCallsBehindThoseOfAPeerAreNoLongPolls(t *testing.T) {
 	}
 }
 
+func TestLongPollsOfAPeerPassWhileItsPagesStayLimited(t *testing.T) {
+	for _, path := range []string{"/events", "/a/events"} { // the first has the shape of the page
+		for _, clients := range []int{1, 200} {
+			for _, backlog := range []time.Duration{0, 6 * second, 12 * second} {
+				s := heirOf(func(s *site) {
+					s.addPolls(path, clients)
+					s.run(minute)
+					s.overload(page{cost: 200 * ms}, 300)
+				})
+				s.backlog(backlog)
+				polls, p := s.addPolls(path, clients), s.add(page{cost: 200 * ms}, 300)
+				if s.run(2 * minute); s.peak > clients+24 || p.busy(2*minute) < 3.2 || polls.held > 2*second {
+					t.Errorf("%d polls of %s behind %v: one has waited %v; %.1f workers were busy, with up to %d calls in flight",
+						clients, path, backlog, polls.held, p.busy(2*minute), s.peak)
+				}
+			}
+		}
+	}
+}
+
+func TestPageThatResemblesThePollsOfAPeerIsLimited(t *testing.T) {
+	s := heirOf(func(s *site) {
+		s.addPolls("/a/events", 20)
+		s.run(minute)
+		s.overload(page{cost: 200 * ms}, 300)
+	})
+	s.addPolls("/a/events", 20)
+	s.add(page{cost: 200 * ms}, 20)
+	p := s.add(page{cost: 200 * ms}, 1) // "/a/b"
+	s.run(20 * second)
+	s.join(p, 300)
+	if s.run(minute); s.peak > 60 {
+		t.Errorf("there were up to %d calls in flight", s.peak)
+	}
+}
+
 func TestPagesThatAreSlowerThanAPeersKeepTheWorkersBusy(t *testing.T) {
-	s := heirOf(page{cost: 100 * ms})
+	s := heirOf(func(s *site) { s.overload(page{cost: 100 * ms}, 300) })
 	p := s.add(page{cost: 2 * second}, 300)
 	if s.run(minute); s.peak > 24 || p.busy(minute) < 3.2 {
 		t.Errorf("%.1f workers were busy, with up to %d calls in flight", p.busy(minute), s.peak)

@@ -1,6 +1,10 @@
 package congestion
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+)
 
 // Learned is what a node has learned about a backend. A member that takes over the backend's calls starts from it.
 type Learned struct {
@@ -8,22 +12,41 @@ type Learned struct {
 	Ping time.Duration `json:"ping,omitempty"`
 	// Limit is the number of ordinary calls that fit, or 0 if evidence holds no call.
 	Limit int `json:"limit,omitempty"`
-	// Longest is the longest that any of those calls takes without company. It is 0 if that is unknown, or if there are long polls too.
+	// Longest is the longest that any of those calls takes without company. It is 0 if that is unknown.
 	Longest time.Duration `json:"longest,omitempty"`
-	At      time.Time     `json:"at"`
+	// Polls is the number of long polls in flight, and PollMarks tells their URLs from those of the other calls.
+	Polls     int         `json:"polls,omitempty"`
+	PollMarks kinds.Marks `json:"poll_marks,omitempty"`
+	At        time.Time   `json:"at"`
 }
 
 // adoptionTime is how long a peer's Learned.Longest holds. Pages that are slower than the peer's are limited too much meanwhile.
 const adoptionTime = 15 * time.Second
 
-// adopted is the Learned.Longest of the peer whose limit this node has adopted. The peer's remaining calls delay this node's first ones,
-// which must not pass for slow pages or long polls.
+// peersPolls is the kind of the calls that look like a peer's long polls. No kinds.Kind has this ID.
+const peersPolls = 0
+
+// adopted is the Learned of the peer whose limit this node has adopted. The peer's remaining calls delay this node's first ones, which must
+// not pass for slow pages or long polls. The real long polls must not wait for those calls.
 type adopted struct {
-	longest time.Duration
-	until   time.Time
+	Learned
+	since time.Time
 }
 
-func (a *adopted) covers(t time.Time) bool { return a.longest > 0 && t.Before(a.until) }
+func (a *adopted) covers(t time.Time) bool { return a.Longest > 0 && t.Sub(a.since) < adoptionTime }
+
+// expectsPoll reports whether a call looks like the peer's long polls, for as long as this node needs to see some of its own end. A page may
+// look like them too, so a kind that stays quick is not believed beyond adoptionTime.
+func (a *adopted) expectsPoll(c *Call, now time.Time) bool {
+	if a.Polls == 0 {
+		return false
+	}
+	period := 2 * memory
+	if 0 < c.Usual && c.Usual <= pollTime {
+		period = adoptionTime
+	}
+	return now.Sub(a.since) < period && a.PollMarks.Match(&c.URL)
+}
 
 // Share adopts from the latest Learned of any member what p has not measured itself. It returns the one that replaces it.
 func (p *Plain) Share(l Learned, now time.Time) Learned {
@@ -35,7 +58,7 @@ func (p *Plain) Share(l Learned, now time.Time) Learned {
 		// One call waits until the peer's have ended, so that the next round shows the usual durations.
 		p.limit.lower(1, fromCalls, 0, now)
 		p.limit.step, p.doubt.until = max(l.Limit-1, 1), now
-		p.adopted = adopted{l.Longest, now.Add(adoptionTime)}
+		p.adopted = adopted{l, now}
 	}
 	if p.pings.untried() || p.doubts() {
 		return l
@@ -46,19 +69,22 @@ func (p *Plain) Share(l Learned, now time.Time) Learned {
 	}
 	if now.Sub(p.heldAt) < pollTime {
 		own.Limit = max(p.Slots()-len(p.running)+p.calls[ordinary], 1)
-		own.Longest = p.longestUsual()
+		p.describeCalls(&own)
 	}
 	return own
 }
 
-// longestUsual returns Learned.Longest. A node that adopts it applies it to every unknown kind, so it would take long polls for late calls.
-// A backend with long polls therefore gets 0.
-func (p *Plain) longestUsual() (longest time.Duration) {
-	if p.calls[polling] > 0 {
-		return 0
-	}
+// describeCalls sets the fields of l that describe the calls in flight.
+func (p *Plain) describeCalls(l *Learned) {
+	var polls, others []*kinds.URL
 	for _, c := range p.running {
-		longest = max(longest, c.kind.longest)
+		if c.lane == polling {
+			polls = append(polls, &c.URL)
+		} else {
+			others, l.Longest = append(others, &c.URL), max(l.Longest, c.kind.longest)
+		}
 	}
-	return longest
+	if l.Polls = len(polls); l.Polls > 0 {
+		l.PollMarks = kinds.MarksOf(polls, others)
+	}
 }

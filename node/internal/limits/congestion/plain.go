@@ -69,18 +69,33 @@ type Plain struct {
 	usedAt   time.Time
 }
 
-func (p *Plain) kindOf(c *Call, now time.Time) *kindState {
-	k := p.kinds[c.Kind]
+func (p *Plain) useKind(id uint32, now time.Time) *kindState {
+	k := p.kinds[id]
 	if k == nil {
 		if p.kinds == nil {
 			p.kinds = make(map[uint32]*kindState)
 		}
 		k = new(kindState)
-		p.kinds[c.Kind] = k
+		p.kinds[id] = k
 	}
-	k.usedAt, k.usual, k.longest = now, c.Usual, c.Longest
-	if k.usual == 0 && p.adopted.covers(now) {
-		k.usual, k.longest = p.adopted.longest, p.adopted.longest
+	k.usedAt = now
+	return k
+}
+
+func (p *Plain) kindOf(c *Call, now time.Time) *kindState {
+	a := &p.adopted
+	isPoll := a.expectsPoll(c, now)
+	if isPoll && c.Usual <= pollTime { // the kind may still include pages
+		k := p.useKind(peersPolls, now)
+		k.polls.expected = a.Polls
+		return k
+	}
+	k := p.useKind(c.Kind, now)
+	if k.usual, k.longest = c.Usual, c.Longest; k.usual == 0 && a.covers(now) {
+		k.usual, k.longest = a.Longest, a.Longest
+	}
+	if isPoll {
+		k.polls.expected = max(k.polls.expected, a.Polls)
 	}
 	p.dropVoidEvidence(k, now)
 	switch l := &k.limit; {
@@ -223,7 +238,7 @@ func (p *Plain) Done(c *Call, o Outcome, now time.Time) {
 	}
 	p.doubt.correct(c)
 	if c.lane != polling && p.adopted.covers(c.sent) { // or a wait behind the peer's calls would become the usual duration
-		c.Result.Took = min(c.Result.Took, p.adopted.longest)
+		c.Result.Took = min(c.Result.Took, p.adopted.Longest)
 	}
 	c.kind.allEnds++
 	switch c.lane {
