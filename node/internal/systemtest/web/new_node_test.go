@@ -12,6 +12,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
 )
 
+// pollLength is how long cachedHome keeps a request for /events open, without a worker.
+const pollLength = 20 * time.Second
+
 // cachedHome is a server with four workers whose probes never wait, so only a node's own measurements or those of its peers protect it.
 type cachedHome struct {
 	workers    chan struct{}
@@ -19,8 +22,15 @@ type cachedHome struct {
 }
 
 func (c *cachedHome) serve(_ http.ResponseWriter, r *http.Request) {
-	if r.URL.Path == "/" {
+	switch r.URL.Path {
+	case "/":
 		time.Sleep(time.Millisecond)
+		return
+	case "/events":
+		select {
+		case <-time.After(pollLength):
+		case <-r.Context().Done():
+		}
 		return
 	}
 	c.peak.Store(max(c.peak.Load(), c.open.Add(1)))
@@ -32,42 +42,71 @@ func (c *cachedHome) serve(_ http.ResponseWriter, r *http.Request) {
 
 func TestRollingRestartKeepsASiteProtected(t *testing.T) {
 	for _, backend := range oneServerAndPool {
-		path := filepath.Join(t.TempDir(), "aquifer.yaml")
-		fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
-			site := cachedHome{workers: make(chan struct{}, 4)}
-			defer servePrivately(r.Stage, site.serve)()
-			for _, r.Node = range r.Nodes {
-				r.LoadYAML(path, fmt.Sprintf(`routes: {api: {listen: ":3000", %s}}`, backend))
-			}
-			crawl := func(d time.Duration) { // 2.5 times the capacity
-				for range d / (100 * time.Millisecond) {
-					time.AfterFunc(8*time.Second, r.CallPort("GET", "/page").Cancel)
-					time.Sleep(100 * time.Millisecond)
-				}
-			}
-			for range 8 { // every node sees the site idle
-				for _, r.Node = range r.Nodes {
-					r.CallPort("GET", "/page").Want(t, 200, "")
-				}
-			}
-			crawl(80 * time.Second)
-			site.peak.Store(0)
-			for i, n := range r.Nodes {
-				r.Node = r.Nodes[(i+1)%len(r.Nodes)]
-				began := time.Now()
-				n.Leave()
-				crawl(8 * time.Second)
-				n.Left(began)
-				n.Configure(func(c *node.Config) { *c = withRoutesOf(t, *c, path) })
-				n.Start()
-				crawl(5 * time.Second)
-			}
-			time.Sleep(10 * time.Second)
-			if peak := site.peak.Load(); peak > 40 {
-				t.Errorf("%s: the four workers had up to %d requests", backend, peak)
-			}
-		}, func(c *node.Config) { c.ConfigPath = path })
+		restartDuringACrawl(t, backend, false)
 	}
+}
+
+func TestRollingRestartKeepsASiteWithLongPollsProtected(t *testing.T) {
+	restartDuringACrawl(t, oneServerAndPool[1], true)
+}
+
+// restartDuringACrawl restarts each of three nodes, while a crawler wants 2.5 times the capacity of their site.
+func restartDuringACrawl(t *testing.T, backend string, withPolls bool) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "aquifer.yaml")
+	fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
+		site := cachedHome{workers: make(chan struct{}, 4)}
+		defer servePrivately(r.Stage, site.serve)()
+		for _, r.Node = range r.Nodes {
+			r.LoadYAML(path, fmt.Sprintf(`routes: {api: {listen: ":3000", %s}}`, backend))
+		}
+		var polls []*fixture.ViaCall
+		play := func(d time.Duration, crawls bool) {
+			for i := range d / (100 * time.Millisecond) {
+				if withPolls && i%5 == 0 {
+					polls = append(polls, r.CallPort("GET", "/events"))
+				}
+				if crawls {
+					time.AfterFunc(8*time.Second, r.CallPort("GET", "/page").Cancel)
+				}
+				time.Sleep(100 * time.Millisecond)
+			}
+		}
+		for range 8 { // every node sees the site idle
+			for _, r.Node = range r.Nodes {
+				r.CallPort("GET", "/page").Want(t, 200, "")
+			}
+		}
+		if withPolls {
+			play(time.Minute, false)
+		}
+		play(80*time.Second, true)
+		site.peak.Store(0)
+		polls = nil
+		for i, n := range r.Nodes {
+			r.Node = r.Nodes[(i+1)%len(r.Nodes)]
+			began := time.Now()
+			n.Leave()
+			play(8*time.Second, true)
+			n.Left(began)
+			n.Configure(func(c *node.Config) { *c = withRoutesOf(t, *c, path) })
+			n.Start()
+			play(5*time.Second, true)
+		}
+		time.Sleep(10 * time.Second)
+		if peak := site.peak.Load(); peak > 40 {
+			t.Errorf("%s: the four workers had up to %d requests", backend, peak)
+		}
+		held := 0
+		for _, poll := range polls {
+			if poll.Want(t, http.StatusOK, "").Took > pollLength+3*time.Second {
+				held++
+			}
+		}
+		if held > len(polls)/10 { // a poll beyond the number that the previous node had needs a slot
+			t.Errorf("%d of %d long polls have waited", held, len(polls))
+		}
+	}, func(c *node.Config) { c.ConfigPath = path })
 }
 
 // withRoutesOf returns a configuration with the routes of a file.
