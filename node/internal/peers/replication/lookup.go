@@ -22,13 +22,17 @@ func (r *Replicator) Orphan(ctx context.Context, id job.ID) (job.Snapshot, bool)
 	return s, err == nil
 }
 
-// CheckAbsent returns a fault unless the copies confirm that a job which no node has found does not exist. An unfinished copy counts
-// even if its holder is running, because that node may have adopted the job since it was asked.
+// longestLookup bounds the time in which a lookup asks all nodes for a job.
+const longestLookup = 30 * time.Second
+
+// CheckAbsent returns a fault unless the copies confirm that a job which no node has found does not exist. A copy counts even if its holder
+// is running, because that node may have adopted the job since it was asked, and may have finished it too. A job that ended before the
+// lookup began would have been found, so its node has deleted it.
 func (r *Replicator) CheckAbsent(ctx context.Context, id job.ID) error {
 	switch s, err := r.Get(ctx, id); {
 	case errors.Is(err, store.ErrNotFound):
 		return nil
-	case err != nil, s.State.Phase().Ended():
+	case err != nil, s.State.Phase().Ended() && time.Since(time.UnixMilli(s.State.EndedAt)) > longestLookup:
 		return err
 	}
 	return &fault.Error{Kind: fault.Unavailable, Detail: "job " + id.String() + " has a copy in Valkey, but no node has returned it", RetryAfter: time.Second}

@@ -52,3 +52,15 @@ func TestCancellationIsConfirmedOnlyWithItsCopy(t *testing.T) {
 		t.Error("the copy is unfinished")
 	}
 }
+
+// A node may adopt and finish a job after a lookup has asked it. A node that does not ask it at all has the same view.
+func TestJobThatHasJustFinishedOnAnotherNodeIsNotMissing(t *testing.T) {
+	w := newWorld(t)
+	a, b := w.start("a"), w.start("b")
+	id := a.submit(w.job("u", "k"), "replicated")
+	w.until("the copy is finished", func() bool { return w.field(id, "finished") == "1" })
+	_, err := b.Cancel(t.Context(), id)
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 503 {
+		t.Errorf("got %v, want 503", err)
+	}
+}
