@@ -2,6 +2,7 @@ package jobs_test
 
 import (
 	"fmt"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -12,6 +13,8 @@ import (
 )
 
 func singleAttempts(sub *client.Submission) { sub.MaxRetries, sub.WebhookMaxRetries = new(0), new(0) }
+
+func slowHost(i int) string { return fmt.Sprintf("slow-%d.test", i) }
 
 // fillDescriptors restarts the node with 256 descriptors, of which attempts get 160. It then sends a job or a webhook to each of 200
 // hosts that respond after 25 s.
@@ -24,7 +27,7 @@ func fillDescriptors(s *fixture.Stage, webhooks bool) (slow *nodetest.Server, id
 	slow = s.Fleet.Target("slow.test")
 	slow.Reply(nodetest.Text("late").Late(25 * time.Second))
 	for i := range 200 {
-		host := fmt.Sprintf("slow-%d.test", i)
+		host := slowHost(i)
 		s.Net.Point(host, s.Net.Machine("slow.test"))
 		ids = append(ids, s.Submit(singleAttempts, func(sub *client.Submission) {
 			if webhooks {
@@ -59,14 +62,23 @@ func TestSlowHostsLeaveDescriptorsForAHostThatResponds(t *testing.T) {
 
 func TestJobThatWaitsForADescriptorCanBeCancelledAndSurvivesACrash(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		_, ids := fillDescriptors(s, false)
-		if _, err := s.Node.Client().Cancel(t.Context(), ids[170]); err != nil {
+		slow, ids := fillDescriptors(s, false)
+		var waiting []string // the jobs start at the same instant, so any of them may be among these
+		for i, id := range ids {
+			if !slices.ContainsFunc(slow.Requests(), func(r nodetest.Request) bool { return r.Host == slowHost(i) }) {
+				waiting = append(waiting, id)
+			}
+		}
+		if len(waiting) < 2 || len(waiting) > 100 {
+			t.Fatalf("%d jobs wait", len(waiting))
+		}
+		if _, err := s.Node.Client().Cancel(t.Context(), waiting[0]); err != nil {
 			t.Fatal(err)
 		}
-		fixture.WantStory(t, s.Settled(ids[170]), "failed 0; delivered after 1")
+		fixture.WantStory(t, s.Settled(waiting[0]), "failed 0; delivered after 1")
 		s.Node.Kill(nodetest.ProcessDeath)
 		s.Node.Start()
-		fixture.WantStory(t, s.Settled(ids[171]), "completed 200: 200; delivered after 1")
+		fixture.WantStory(t, s.Settled(waiting[1]), "completed 200: 200; delivered after 1")
 		s.Node.WaitIdle()
 	})
 }
