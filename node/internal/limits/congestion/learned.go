@@ -23,6 +23,9 @@ type Learned struct {
 // adoptionTime is how long a peer's Learned.Longest holds. Pages that are slower than the peer's are limited too much meanwhile.
 const adoptionTime = 15 * time.Second
 
+// pollMarksTime is how long a peer's Learned.PollMarks hold. This node learns which kinds are long polls only when some of them have ended.
+const pollMarksTime = 2 * time.Minute
+
 // peersPolls is the kind of the calls that look like a peer's long polls. No kinds.Kind has this ID.
 const peersPolls = 0
 
@@ -35,13 +38,13 @@ type adopted struct {
 
 func (a *adopted) covers(t time.Time) bool { return a.Longest > 0 && t.Sub(a.since) < adoptionTime }
 
-// expectsPoll reports whether a call looks like the peer's long polls, for as long as this node needs to see some of its own end. A page may
-// look like them too, so a kind that stays quick is not believed beyond adoptionTime.
-func (a *adopted) expectsPoll(c *Call, now time.Time) bool {
+// resemblesPoll reports whether a call looks like the peer's long polls. A page may look like them too, so the marks expire sooner for a
+// kind that is known to be quick.
+func (a *adopted) resemblesPoll(c *Call, now time.Time) bool {
 	if a.Polls == 0 {
 		return false
 	}
-	period := 2 * memory
+	period := pollMarksTime
 	if 0 < c.Usual && c.Usual <= pollTime {
 		period = adoptionTime
 	}

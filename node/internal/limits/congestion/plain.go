@@ -84,8 +84,8 @@ func (p *Plain) useKind(id uint32, now time.Time) *kindState {
 
 func (p *Plain) kindOf(c *Call, now time.Time) *kindState {
 	a := &p.adopted
-	isPoll := a.expectsPoll(c, now)
-	if isPoll && c.Usual <= pollTime { // the kind may still include pages
+	isPoll := a.resemblesPoll(c, now)
+	if isPoll && c.Usual <= pollTime { // its own kind may still include pages, against whose duration a poll would be late
 		k := p.useKind(peersPolls, now)
 		k.polls.expected = a.Polls
 		return k

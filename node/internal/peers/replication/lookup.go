@@ -22,7 +22,7 @@ func (r *Replicator) Orphan(ctx context.Context, id job.ID) (job.Snapshot, bool)
 	return s, err == nil
 }
 
-// longestLookup bounds the time in which a lookup asks all nodes for a job.
+// longestLookup is how long a lookup is assumed to need, at most, to ask all nodes for a job. Nothing enforces it.
 const longestLookup = 30 * time.Second
 
 // CheckAbsent returns a fault unless the copies confirm that a job which no node has found does not exist. A copy counts even if its holder
