@@ -33,10 +33,13 @@ type client struct {
 	waits   []time.Duration
 }
 
-func kindOf(cost time.Duration) *kinds.Kind {
+// kindOf returns a kind whose calls have taken the given times.
+func kindOf(took ...time.Duration) *kinds.Kind {
 	var table kinds.Table
 	u := kinds.Parse("GET", "/", 0)
-	table.Learn(&u, kinds.Measurement{Took: cost})
+	for _, d := range took {
+		table.Learn(&u, kinds.Measurement{Took: d})
+	}
 	return table.Of(&u)
 }
 

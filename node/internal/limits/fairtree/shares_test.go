@@ -104,6 +104,7 @@ func TestShortCallsPassWithAFifthOfTheTime(t *testing.T) {
 	}{
 		"short":          {func(_, _ *client) {}, 0.2},
 		"not short":      {func(_, short *client) { short.Kind = kindOf(300 * ms) }, equalShare},
+		"once short":     {func(_, short *client) { short.Kind = kindOf(20*ms, 580*ms) }, 0.2},
 		"unknown cost":   {func(_, short *client) { short.Kind = new(kinds.Kind) }, equalShare},
 		"lower priority": {func(_, short *client) { short.Rank = 2 }, equalShare},
 		"named users":    {func(long, _ *client) { long.Named = true }, equalShare},
@@ -123,6 +124,19 @@ func TestShortCallsPassWithAFifthOfTheTime(t *testing.T) {
 			expectRatio(t, short.used, 8*minute, 0.8*tt.share, 1.2*tt.share)
 		})
 	}
+}
+
+func TestShortCallsPassBeforeThoseOfAKindThatWasOnceShort(t *testing.T) {
+	s, long := newServer(4), kindOf(second)
+	short, cached := s.stranger(100, kindOf(100*ms)), s.stranger(101, kindOf(ms, 2*second))
+	for user := range uint64(18) {
+		s.loop(2, s.stranger(user, long))
+	}
+	s.loop(10, short, cached)
+	s.run(minute)
+	s.run(2 * minute)
+	expectRatio(t, short.used, 8*minute, 0.16, 0.24)
+	expectRatio(t, cached.used, 8*minute, 0.03, 0.06)
 }
 
 func TestWeightsHoldForCallsThatOutlastTheFadingOfUsage(t *testing.T) {

@@ -156,7 +156,7 @@ func (t *Tree[T]) Take(hasRoom func(*Call[T]) bool, now time.Time) *Call[T] {
 	if best == nil {
 		return nil
 	}
-	best = cmp.Or(t.shortBefore(best, hasRoom), best)
+	best = cmp.Or(t.shortBefore(best, hasRoom, now), best)
 	c := best.next(now)
 	if best.passed++; c == best.oldest() {
 		best.passed = 0
@@ -185,13 +185,24 @@ func (t *Tree[T]) fairest(hasRoom func(*Call[T]) bool) *flow[T] {
 // shortBefore returns a flow whose short call passes the flow that is due, or nil. A crawler that reuses its addresses looks like many
 // light users, so usage alone would put all its expensive calls before the pages of anyone who is more active. Each call that starts in
 // its turn therefore lets 1/shortFactor of its cost pass. The shares of named users stay exact.
-func (t *Tree[T]) shortBefore(due *flow[T], hasRoom func(*Call[T]) bool) *flow[T] {
+//
+// Waits in the backend can raise the cost of a short kind, and only its next calls can correct that. If no short call waits, a call that
+// has waited for long may therefore pass if its kind has lately been short at least once.
+func (t *Tree[T]) shortBefore(due *flow[T], hasRoom func(*Call[T]) bool, now time.Time) *flow[T] {
 	most := due.kind.Cost() / shortFactor
-	isShort := func(c *Call[T]) bool {
-		return 0 < c.Kind.Cost() && c.Kind.Cost() < most && c.Rank <= due.rank && hasRoom(c)
+	mayPass := func(c *Call[T], cost time.Duration) bool {
+		return 0 < cost && cost < most && c.Rank <= due.rank && hasRoom(c)
+	}
+	isShort := func(c *Call[T]) bool { return mayPass(c, c.Kind.Cost()) }
+	mayBeShort := func(c *Call[T]) bool {
+		return c.Kind != due.kind && now.Sub(c.Arrived) > standingTime && mayPass(c, c.Kind.Least())
 	}
 	if t.shortCredit > 0 && !due.oldest().Named {
-		if f := t.fairest(isShort); f != nil {
+		f := t.fairest(isShort)
+		if f == nil {
+			f = t.fairest(mayBeShort)
+		}
+		if f != nil {
 			t.shortCredit -= f.kind.Cost()
 			return f
 		}

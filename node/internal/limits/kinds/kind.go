@@ -68,6 +68,17 @@ func (k *Kind) ParentID() uint32 {
 // Cost returns the mean of the recent durations, or 0 if there are none.
 func (k *Kind) Cost() time.Duration { return k.cost }
 
+// Least returns the shortest duration that the kind remembers, or 0 without a sample. Waits in the backend raise it far less than Cost.
+func (k *Kind) Least() time.Duration {
+	least := k.cost
+	for _, samples := range [][]sample{k.recent, k.quiet} {
+		for i := range samples {
+			least = min(least, samples[i].took)
+		}
+	}
+	return least
+}
+
 // Expected is Cost, with a guess for a kind without a sample.
 func (k *Kind) Expected() time.Duration { return cmp.Or(k.cost, 100*time.Millisecond) }
 
