@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestReplicationVerdict(t *testing.T) {
@@ -48,6 +49,24 @@ func TestReplicationVerdict(t *testing.T) {
 		a.judgeReplicated(&c.entry, c.disturbed)
 		if len(a.faults) != min(len(c.fault), 1) || c.fault != "" && !strings.HasPrefix(a.faults[0], c.fault) {
 			t.Errorf("%s: faults %q, want %q", name, a.faults, c.fault)
+		}
+	}
+}
+
+func TestDelayCountsFromTheMillisecondOfTheSubmission(t *testing.T) {
+	id, start := made(0), at(0)
+	due := start.Add(jobDelay)
+	for called, faults := range map[time.Time]int{due: 0, due.Add(-time.Microsecond): 1} {
+		e := entry{
+			submission: submission{Key: delayedSuffix, Sent: start.Add(900 * time.Microsecond)},
+			Receipts:   []event{{Job: id, Replicated: true}},
+			Calls:      []event{{At: called, Job: id}},
+			Hooks:      []event{{At: due, Job: id, Status: "completed"}},
+		}
+		a := account{TwiceBecause: map[string]int{}, HooksBecause: map[string]int{}}
+		a.judgeReplicated(&e, nil)
+		if len(a.faults) != faults {
+			t.Errorf("called after %v: faults %q, want %d", called.Sub(start), a.faults, faults)
 		}
 	}
 }

@@ -50,7 +50,8 @@ func (a *account) judgeReplicated(e *entry, disturbed []disturbance) {
 		if c.Damaged {
 			a.fault("sent with another body: %s", describe(e, disturbed))
 		}
-		if delay := delayOf(e.Key); delay > 0 && c.At.Before(e.Sent.Add(delay)) {
+		// A job's execute_after is in whole milliseconds.
+		if delay := delayOf(e.Key); delay > 0 && c.At.Before(e.Sent.Truncate(time.Millisecond).Add(delay)) {
 			a.fault("sent before it was due: %s", describe(e, disturbed))
 		}
 		if !e.Cancelled.IsZero() && c.Job == e.Job && c.At.After(e.Cancelled.Add(slack)) && !losesCancellation(disturbed, e, c) {
