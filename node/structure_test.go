@@ -73,7 +73,7 @@ var layers = [][]string{
 		"node/internal/limits/congestion", "node/internal/limits/abandoned", "node/internal/limits/waitreason",
 		"node/internal/limits/kinds", "node/internal/limits/fairtree", "node/internal/limits/patience", "node/internal/limits/callclass"},
 	{"node/job", "node/pace", "node/egress", "node/admit", "node/l8", "node/retry"},
-	{"node/internal/routes/placement", "node/internal/limits/userlimit", "node/internal/jobs/progress",
+	{"node/internal/routes/placement", "node/internal/limits/userlimit", "node/internal/limits/delivery", "node/internal/jobs/progress",
 		"node/internal/models/promptcache", "node/internal/models/refusals", "node/internal/models/stall", "node/internal/models/residency",
 		"node/internal/models/isolation/mark", "node/internal/web/forwarded", "node/internal/web/upload", "node/internal/web/stickycookie",
 		"node/internal/jobs/bulk", "node/internal/peers/earlycopy"},

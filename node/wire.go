@@ -51,7 +51,7 @@ func (n *instance) assemble(ctx context.Context, port string) (*parts, error) {
 func (n *instance) buildSteps(p *parts, port string) []func(context.Context) error {
 	var (
 		e         = n.env
-		storage   = &storageWiring{e, &p.storage, p.jobs.backlog, p.telemetry.saveUsage}
+		storage   = &storageWiring{e, &p.storage, p.jobs.backlog, p.telemetry.saveUsage, p.limits.targetDelivery}
 		transport = &transportWiring{e, &p.transport, &p.storage}
 		telemetry = &telemetryWiring{e, &p.telemetry, &p.storage, &p.peers}
 		limits    = &limitWiring{e, &p.limits, &p.storage, &p.telemetry, &p.pool, &p.jobs, &p.peers}

@@ -57,7 +57,7 @@ func (w *apiWiring) build(context.Context) error {
 		Internal: w.allowsPeerFields, Jobs: w.jobs.records, Hub: w.jobs.hub, Cancel: w.jobs.canceller.Cancel,
 		Results: idempotency.NewReader(w.storage.store, w.storage.shared, w.cfg.Remote.ResultMaxBytes), Targets: w.jobs.targets,
 		Standing: w.jobs.targets.QueuePosition, Draining: w.draining.Load, Ready: w.features.Ready, ReadyForSites: w.features.ReadyForSites,
-		Health: w.features.Health, RetryAfter: w.storage.gate.RetryAfter, Live: w.jobs.liveProgress,
+		Health: w.features.Health, RetryAfter: w.storage.gate.RetryAfter, Live: w.jobs.liveProgress, Delivery: w.storage.recovery.Delivery,
 		Metrics: promhttp.HandlerFor(w.deps.Registry, promhttp.HandlerOpts{}),
 		Rules:   w.cfg.jobRules(), MaxBodyBytes: w.cfg.MaxBodyBytes, Memory: w.storage.gate, StreamLife: w.cfg.StreamMax(),
 		Logger: w.deps.Logger, Registerer: w.deps.Registry,

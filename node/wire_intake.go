@@ -66,10 +66,11 @@ func (w *intakeWiring) newIntake(meter *inbound.Meter) *intake.Intake {
 		IDs: job.IDs{Tag: w.cfg.nodeTag(), Rand: w.deps.Rand},
 		// The target's header decides whether tenants share one queue. Without it the setting decides, and a client can opt out.
 		Shared: func(target string, isolate bool) bool {
+			shared := w.cfg.Pacing.AccountQueue == "off" && !isolate
 			if perTenant, ok := w.jobs.queue.AccountQueue(target); ok {
-				return !perTenant
+				shared = !perTenant
 			}
-			return w.cfg.Pacing.AccountQueue == "off" && !isolate
+			return shared && w.limits.policy.TargetDelivery(job.Lane{Target: target}.Host()).MaxConcurrentPerTenant == 0
 		},
 	}
 	if w.cfg.claimsKeys() {

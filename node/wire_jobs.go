@@ -147,7 +147,7 @@ func (w *jobWiring) build(context.Context) error {
 	w.hookRunner = w.newWebhookRunner()
 	w.webhooks = w.newQueue(queue.Config{
 		Line: job.Deliveries, Runner: w.hookRunner, Settings: w.limits.policy.ReceiverSettings, DefaultHold: w.limits.policy.ReceiverHold,
-		Draining: w.draining.Load, KeepsBacklog: w.cfg.ShutdownKeepBacklog,
+		Delivery: w.limits.policy.ReceiverDelivery, Draining: w.draining.Load, KeepsBacklog: w.cfg.ShutdownKeepBacklog,
 	})
 	w.payloads = payload.New(w.records, w.memoryLimit()/requestMemoryDivisor, w.tempDir(), func() bool { return w.storage.gate.CheckDisk() != nil })
 	w.completion = w.newCompletion()
@@ -155,7 +155,7 @@ func (w *jobWiring) build(context.Context) error {
 	w.queue = w.newQueue(queue.Config{
 		Line: job.Calls, Runner: w.runner, Settings: w.limits.policy.TargetSettings, Paused: w.limits.holdsJobs, Pools: w.pool.registry,
 		PauseReason: w.limits.policy.HoldReason, Prompts: &w.models.prompts, Users: w.limits.users, Draining: w.draining.Load,
-		DefaultHold: w.limits.policy.TargetHold, KeepsBacklog: w.cfg.ShutdownKeepBacklog,
+		DefaultHold: w.limits.policy.TargetHold, Delivery: w.limits.policy.TargetDelivery, KeepsBacklog: w.cfg.ShutdownKeepBacklog,
 	})
 	w.scheduler = agenda.New(agenda.Config{
 		Store: w.storage.store, Calls: w.queue, Deliveries: w.webhooks, Delayed: w.delayed, Reserve: w.queue.Reserve, Sweep: sweepInterval,
@@ -295,7 +295,7 @@ func (w *jobWiring) addOrderKeys() {
 // recoverWork queues what the previous process has left.
 func (w *jobWiring) recoverWork(ctx context.Context) error {
 	found, err := recovery.Run(ctx, recovery.Config{
-		Store: w.storage.store, Jobs: w.queue, Webhooks: w.webhooks, FailedTTL: w.cfg.FailedTTL(), Tracer: w.completion.Tracer,
+		Store: w.storage.store, Jobs: w.queue, Webhooks: w.webhooks, Policy: w.storage.recovery, Tracer: w.completion.Tracer,
 		Finished: w.completion.Finished,
 	})
 	if err != nil {

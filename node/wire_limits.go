@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/knownhosts"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
@@ -192,3 +193,6 @@ func (w *limitWiring) addUserLoads() {
 }
 
 func (w *limitWiring) hasUserLimits() bool { return w.currentRoutes().HasUserLimits() }
+
+// targetDelivery serves the parts that are built before the policy.
+func (p *limitParts) targetDelivery(host string) delivery.Rules { return p.policy.TargetDelivery(host) }

@@ -131,7 +131,7 @@ func (w *peerWiring) addInheritance(ctx context.Context) error {
 	taker.Room = func(int64) error { return w.checkDraining() }
 	c := inheritance.Config{
 		Self: inheritance.Node{ID: w.cfg.memberID()}, Store: local, Cluster: w.cluster, Duplicates: w.duplicates, Copies: w.storage.replicator,
-		Census: &w.census, Taker: &taker, FailedTTL: w.cfg.FailedTTL(), Logger: w.deps.Logger,
+		Census: &w.census, Taker: &taker, Recovery: w.storage.recovery, Logger: w.deps.Logger,
 	}
 	if w.cluster != nil {
 		c.Self.Address, c.Announce = w.cfg.Cluster.self().Address, w.keys.Announce

@@ -16,7 +16,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/diskstall"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/retention"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
@@ -32,7 +34,8 @@ type storageParts struct {
 	pairs        store.KeyValues         // local, or nil if it keeps only jobs
 	replicator   *replication.Replicator // nil without replication
 	superseded   context.Context         // ends when another process has started with this node's ID
-	shared       *idempotency.Shared     // nil without a shared idempotency store
+	recovery     recovery.Policy
+	shared       *idempotency.Shared // nil without a shared idempotency store
 	gate         *admit.Gate
 	writesLag    atomic.Bool // a write has lasted for about the limit on the sync lag
 }
@@ -60,6 +63,7 @@ type storageWiring struct {
 	// Built later.
 	backlog   func() int
 	saveUsage func(context.Context)
+	delivery  delivery.Source
 }
 
 func (w *storageWiring) build(ctx context.Context) (err error) {
@@ -67,6 +71,7 @@ func (w *storageWiring) build(ctx context.Context) (err error) {
 		return err
 	}
 	w.store, w.superseded = w.local, context.Background()
+	w.recovery = recovery.Policy{FailedTTL: w.cfg.FailedTTL(), Delivery: w.delivery}
 	w.pairs, _ = w.local.(store.KeyValues)
 	w.addBackup()
 	w.gate = w.newGate()
@@ -121,7 +126,7 @@ func (w *storageWiring) addReplication() (err error) {
 	w.replicator, err = replication.New(replication.Config{
 		Local: local, Target: w.cfg.Valkey.target(w.cfg.Valkey.URL), Group: c.Group, NodeID: w.cfg.memberID(), Keys: c.Keys,
 		Cluster: w.cfg.Cluster.describe(), Address: w.cfg.Cluster.self().Address, Region: region,
-		WaitReplicas: c.WaitReplicas, Takeover: seconds(c.TakeoverSeconds), FailedTTL: w.cfg.FailedTTL(),
+		WaitReplicas: c.WaitReplicas, Takeover: seconds(c.TakeoverSeconds), Recovery: w.recovery,
 		Backlog: w.backlog, Logger: w.deps.Logger, Registerer: w.deps.Registry,
 	})
 	if err != nil {

@@ -81,6 +81,9 @@ func formatJob(j client.Job) string {
 	if j.RedriveOf != "" {
 		row("rerun of", "%s", j.RedriveOf)
 	}
+	if j.FinalURL != "" {
+		row("final URL", "%s", j.FinalURL)
+	}
 	if j.RedrivenAs != "" {
 		row("rerun as", "%s", j.RedrivenAs)
 	}

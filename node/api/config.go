@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/batchapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/progress"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
@@ -83,6 +84,8 @@ type Config struct {
 	Cancel func(ctx context.Context, id job.ID) (job.Snapshot, error)
 	// Webhooks drops and redelivers the webhooks of this node. If nil, only Intake redelivers them.
 	Webhooks webhookControl
+	// Delivery gives the retries of a job that sets none. It may be nil.
+	Delivery delivery.Source
 	// Results looks up results by idempotency key.
 	Results Results
 	// Advertise records a submission by a user and returns the submission rate, in jobs per second, to advertise to that

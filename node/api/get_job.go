@@ -8,6 +8,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/progress"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -45,6 +46,8 @@ type summary struct {
 	Model           string `json:"model,omitempty"`
 	RequestWithheld bool   `json:"request_withheld,omitempty"` // the job cannot be redriven
 
+	RetriesFromTarget bool `json:"retries_from_target,omitzero"` // MaxRetries is that of the target's entry
+
 	Progress progress.View `json:"progress,omitzero"` // absent for a job at a node of an earlier release
 }
 
@@ -57,6 +60,7 @@ type detail struct {
 	Result   *resultView       `json:"result,omitempty"` // absent until the job has ended
 
 	WebhookHeaders map[string]string `json:"webhook_headers,omitempty"` // secrets redacted
+	FinalURL       string            `json:"final_url,omitempty"`       // absent unless the result came after a redirect
 }
 
 type webhookView struct {
@@ -141,7 +145,7 @@ func (h *handler) writeDetail(ctx context.Context, w http.ResponseWriter, s job.
 	memory := bodymem.Account{Budget: h.Memory}
 	defer memory.Close()
 	s, shown := h.progressOf(ctx, s)
-	v := detailOf(s)
+	v := h.detailOf(s)
 	v.Waiting, v.Progress = wait, shown
 	if s.State.Phase().Ended() {
 		v.Result = h.resultOf(s.State, &memory)
@@ -149,7 +153,7 @@ func (h *handler) writeDetail(ctx context.Context, w http.ResponseWriter, s job.
 	return writeJSON(w, http.StatusOK, v)
 }
 
-func summaryOf(s job.Snapshot) summary {
+func (h *handler) summaryOf(s job.Snapshot) summary {
 	r := &s.Job.Request
 	v := summary{
 		JobID: s.Job.ID.String(), Status: s.State.Phase(), UserID: r.UserID, URL: job.RedactURL(r.URL), PoolID: r.PoolID,
@@ -162,6 +166,9 @@ func summaryOf(s job.Snapshot) summary {
 	}
 	v.IdempotentKey, v.OrderKey, v.ResponseStatus = shownKey(r), r.OrderKey, latestStatus(s.State)
 	v.Route, v.Model, v.RequestWithheld = r.Route, routing.ModelOf(r.Call), r.Withheld != nil
+	if rules := h.Delivery.Of(s.Job); rules.SetsRetries(s.Job) {
+		v.MaxRetries, v.RetriesFromTarget = rules.MaxRetries, true
+	}
 	if r.TimeoutMS != job.UnsetTimeout {
 		v.TimeoutMS = &r.TimeoutMS
 	}
@@ -196,8 +203,9 @@ func latestStatus(s job.State) int {
 	return s.Attempts[len(s.Attempts)-1].Status
 }
 
-func detailOf(s job.Snapshot) detail {
-	v := detail{summary: summaryOf(s), Headers: s.Job.Request.Shown(), Attempts: make([]attemptView, len(s.State.Attempts))}
+func (h *handler) detailOf(s job.Snapshot) detail {
+	v := detail{summary: h.summaryOf(s), Headers: s.Job.Request.Shown(), Attempts: make([]attemptView, len(s.State.Attempts))}
+	v.FinalURL = s.State.ResponseHeaders().Get(dispatch.FinalURLHeader)
 	v.WebhookHeaders = s.Job.Request.ShownWebhookHeaders()
 	for i, a := range s.State.Attempts {
 		v.Attempts[i] = attemptView{

@@ -56,7 +56,7 @@ func (h lookup) stream(w http.ResponseWriter, r *http.Request) int {
 		return http.StatusOK
 	}
 	js := jobStream{
-		handler: h.handler, live: live, source: events.Follow(live, s, lastID), tracker: newQueueTracker(s),
+		handler: h.handler, live: live, source: events.Follow(live, h.Delivery.Of(s.Job).Apply(s), lastID), tracker: newQueueTracker(s),
 		replayed: s.State.Phase().Ended(), observe: observe,
 	}
 	return js.serve(w, r)

@@ -55,6 +55,11 @@ type Target struct {
 	InFlight      int         `json:"in_flight"`
 	ActiveQueues  int         `json:"active_queues"`    // tenant queues with unfinished jobs
 	Queues        []QueueView `json:"queues,omitempty"` // the tenant queues with the largest backlogs
+
+	// The settings for jobs in the target's entry.
+	MaxRetries             *int `json:"max_retries,omitempty"` // nil for the default
+	Require2xx             bool `json:"require_2xx,omitempty"`
+	MaxConcurrentPerTenant int  `json:"max_concurrent_per_tenant,omitempty"`
 }
 
 // Limit is a target's rate or concurrency limit, and its source.

@@ -44,6 +44,9 @@ type Job struct {
 	Model           string `json:"model,omitzero"`            // the model that such a call names
 	RequestWithheld bool   `json:"request_withheld,omitzero"` // the request was not stored, so the job cannot be redriven
 
+	RetriesFromTarget bool   `json:"retries_from_target,omitzero"` // MaxRetries is set in the target's entry, not by the job
+	FinalURL          string `json:"final_url,omitzero"`           // where redirects have led, with secrets redacted; empty in a list
+
 	Progress Progress `json:"progress,omitzero"` // zero at a node of an earlier release
 }
 

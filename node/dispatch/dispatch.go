@@ -155,6 +155,7 @@ func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 		return &egress.Error{Cause: egress.Canceled, Sent: true, Err: hangup.ErrPassed}
 	}
 	o.Status, o.Header = resp.StatusCode, resp.Header
+	addFinalURL(resp)
 	if resp.StatusCode == http.StatusSwitchingProtocols {
 		o.Socket, _ = resp.Body.(io.ReadWriteCloser) // egress returns a 101 only with such a body
 		resp.Body = http.NoBody

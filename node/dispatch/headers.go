@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -142,3 +143,15 @@ func has(headers []job.Header, name string) bool {
 
 // equalFold compares header names case-insensitively. It checks the length first because most names differ in length.
 func equalFold(a, b string) bool { return len(a) == len(b) && strings.EqualFold(a, b) }
+
+// FinalURLHeader is added to a response that came after a redirect. As a header, the URL reaches every reader of the result, and needs no
+// field that a node of an earlier release would reject.
+const FinalURLHeader = "X-Aqueduct-Final-Url"
+
+func addFinalURL(resp *http.Response) {
+	const maxBytes = 2 << 10 // a result drops its largest headers first
+	if r := resp.Request; r != nil && r.Response != nil {
+		url, _ := job.Cut([]byte(job.RedactURL(r.URL.String())), maxBytes)
+		resp.Header.Set(FinalURLHeader, string(url))
+	}
+}

@@ -39,6 +39,8 @@ type Outcome struct {
 	NoRetry bool
 	// Throttled is set if the target rejected the request because of a rate limit or its load, whatever the status.
 	Throttled bool
+	// Unaccepted marks a response that require_2xx makes a failure. The caller sets it.
+	Unaccepted bool
 	// ErrorInBody marks a model's 200 whose body reports an error or holds no result. The client gets that response as it is.
 	ErrorInBody bool
 	// Silent marks an attempt that failed after the response's headers and before any output. The caller sets it.
@@ -89,13 +91,13 @@ func (o *Outcome) fail(err error, limit time.Duration) {
 	}
 }
 
-// Retryable reports whether a retry may succeed: the response was missing, incomplete, throttled or a transient failure, and
-// nothing rules a retry out.
+// Retryable reports whether a retry may succeed: the response was missing, incomplete, throttled, unaccepted or a transient
+// failure, and nothing rules a retry out.
 func (o Outcome) Retryable() bool {
 	if o.NoRetry || o.Class.Final() {
 		return false
 	}
-	return o.Class != "" || o.Throttled || ratelimit.RetryableStatus(o.Status)
+	return o.Class != "" || o.Throttled || o.Unaccepted || ratelimit.RetryableStatus(o.Status)
 }
 
 // signal returns the attempt's feedback for the target's rate limiter.

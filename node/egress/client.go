@@ -163,7 +163,8 @@ func (c *Client) Dial(ctx context.Context, network, address string) (net.Conn, e
 
 // Do sends a request and returns the response. The caller must close the body, for example with ReadBody, and only one
 // goroutine at a time may use it. Every error is an *Error, including errors from reading the body. If ctx has an
-// httptrace.ClientTrace, Do calls at least its GotConn and Got1xxResponse hooks.
+// httptrace.ClientTrace, Do calls at least its GotConn and Got1xxResponse hooks. After a redirect, the response's Request has
+// the final URL, and its Response is the redirect.
 func (c *Client) Do(ctx context.Context, r Request) (*http.Response, error) {
 	u, err := r.target()
 	if err != nil {
@@ -178,6 +179,7 @@ func (c *Client) Do(ctx context.Context, r Request) (*http.Response, error) {
 		ctx, c = c.pinnedTo(ctx, p)
 	}
 	a := newAttempt(ctx, c, r, u)
+	var redirect *http.Response
 	for followed := 0; ; followed++ {
 		if p.fence != nil {
 			address := net.JoinHostPort(a.url.Hostname(), port(a.url))
@@ -189,11 +191,15 @@ func (c *Client) Do(ctx context.Context, r Request) (*http.Response, error) {
 		if err != nil {
 			return nil, a.fail(err)
 		}
+		if redirect != nil {
+			resp.Request = &http.Request{Method: a.request.Method, URL: a.url, Response: redirect}
+		}
 		next, to := c.follow.next(a.request, a.url, resp)
 		if to == nil || followed == c.follow.max {
 			return resp, nil
 		}
 		drain(resp)
+		redirect = resp
 		a.request, a.url = next, to
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
@@ -31,4 +32,24 @@ func TestWaitReportsATargetThatIsDown(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWaitReportsAJobThatItsTargetsEntryKeepsRetrying(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+		target, a := f.Target("api.test"), connect(t, f, startNode(f, "one", func(c *node.Config) {
+			entry := &c.Targets.Default
+			entry.MaxRetries, entry.HasMaxRetries, entry.Require2xx = -1, true, true
+		}))
+		target.Reply(nodetest.Status(404))
+		wait, began := args{"job_id": a.enqueue("event", target.URL("/"), nil)}, time.Now()
+		r := a.call("aquifer_wait_job", wait)
+		if took := time.Since(began); r.Status != "queued" || !strings.Contains(r.TargetDown, "upstream returned 404") || took > 20*time.Second {
+			t.Errorf("after %v, the wait returned %+v", took, r)
+		}
+		target.Reply(nodetest.Status(200))
+		time.Sleep(time.Minute)
+		if r := a.call("aquifer_wait_job", wait); r.Status != "completed" || r.TargetDown != "" {
+			t.Errorf("the next wait returned %+v", r)
+		}
+	})
 }

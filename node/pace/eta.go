@@ -30,6 +30,11 @@ func (t *Target[T]) PricedETA(f *Flow[T], p *Price, ahead, others int, now time.
 			w = m
 		}
 	}
+	if f.limit > 0 {
+		if d := ratemath.Seconds((mine + float64(f.inFlight)) / float64(f.limit) * time.Duration(f.latency).Seconds()); d > w.For {
+			w = Wait{d, WaitConcurrency}
+		}
+	}
 	own := f.throttle.wait(now)
 	if own.Reason == WaitRetryAfter {
 		return Wait{ratemath.Add(own.For, w.For), WaitRetryAfter}

@@ -53,11 +53,25 @@ func checkRetryAfter(t *testing.T, cases []retryAfterCase) {
 	}
 }
 
+func TestRetryAfterAsAUnixTime(t *testing.T) {
+	at := time.Date(2027, 1, 4, 12, 0, 0, 0, time.UTC) // 1799064000
+	var cases []retryAfterCase
+	for raw, wait := range map[string]time.Duration{
+		"1799064006":    6 * time.Second,
+		"1799064006500": 7 * time.Second,
+		"1799063990":    time.Second,
+		"999999999":     999999999 * time.Second, // as a time, it would be long past
+	} {
+		cases = append(cases, retryAfterCase{raw, dated(at, "Retry-After", raw), wait, raw})
+	}
+	checkRetryAfter(t, cases)
+}
+
 func TestRetryAfterOverflow(t *testing.T) {
 	for _, raw := range []string{"9223372037", "9223372036854775807", "99999999999999999999", strings.Repeat("9", 100)} {
 		got := ParseRetryAfter(headers("Retry-After", raw), start)
-		if !got.OK || got.Wait < 9223372036*time.Second {
-			t.Errorf("%s: got %v, %v; want about 292 years", raw, got.Wait, got.OK)
+		if !got.OK || got.Wait < 200*365*24*time.Hour {
+			t.Errorf("%s: got %v, %v; want centuries", raw, got.Wait, got.OK)
 		}
 		if wait := got.Or(time.Minute, time.Hour); wait != time.Hour || got.Raw != raw {
 			t.Errorf("%s: waits %v, want one hour, with the raw value %q", raw, wait, got.Raw)

@@ -213,7 +213,7 @@ func (t *Target[T]) start(s Slot[T], more, stays bool, now time.Time) Slot[T] {
 func (t *Target[T]) Room(f *Flow[T], now time.Time) int {
 	t.extra.offered = false
 	t.fireTimers(now)
-	full := f.full(f.InFlight()) || t.backgroundFull(f) || t.slotlessFull(f)
+	full := f.full() || t.backgroundFull(f) || t.slotlessFull(f)
 	mustWait := f.delayed || t.share.Len() > 0 || f.throttle.slowed(now)
 	if mustWait || full || t.meterIsBusy(now) {
 		return 0
@@ -243,8 +243,8 @@ func (t *Target[T]) Skip(now time.Time) {
 	t.leaveKey(f)
 }
 
-// Done ends a dispatch and updates the limits from its response. Call it once per dispatch. A failure and its Retry-After
-// throttle only the dispatch's flow. The result is that of Budget.Done.
+// Done ends a dispatch and updates the limits from its response. Call it once per dispatch. A failure and the Retry-After of a
+// rejection throttle only the dispatch's flow. The result is that of Budget.Done.
 func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKind) {
 	s.trial.end(&sig, now)
 	t.countSlotless(s, -1)

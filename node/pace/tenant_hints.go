@@ -50,8 +50,21 @@ func (f *Flow[T]) applyLimits() {
 	}
 }
 
-// full reports whether the given number of requests reaches the flow's own concurrency limit.
-func (f *Flow[T]) full(inFlight int) bool {
+// LimitFlow sets a concurrency limit for one flow, which a hint can only lower. 0 means no limit. Direct attempts ignore it.
+func (t *Target[T]) LimitFlow(f *Flow[T], limit int, now time.Time) {
+	f.limit = int32(min(limit, math.MaxInt32)) //nolint:gosec // it is not negative
+	if f.delayed {
+		t.reschedule(f, now)
+	}
+}
+
+// full reports whether the flow's dispatches reach its own concurrency limit.
+func (f *Flow[T]) full() bool {
+	return f.limit > 0 && f.inFlight >= f.limit || f.fillsHint(f.InFlight())
+}
+
+// fillsHint reports whether the given number of requests reaches the concurrency that the target has asked of the flow.
+func (f *Flow[T]) fillsHint(inFlight int) bool {
 	if f.Slotless {
 		return inFlight >= maxSlotlessPerFlow
 	}
@@ -60,7 +73,7 @@ func (f *Flow[T]) full(inFlight int) bool {
 
 // wait returns how long the flow's own limits delay its next dispatch, and why.
 func (f *Flow[T]) wait(now time.Time) Wait {
-	if f.full(f.InFlight()) {
+	if f.full() {
 		return Wait{time.Hour, WaitConcurrency} // Done ends the wait
 	}
 	return f.throttle.wait(now)
@@ -72,7 +85,7 @@ func (f *Flow[T]) TakeDirect(inFlight int, now time.Time) bool {
 	if f.limits == nil {
 		return true
 	}
-	if rate := f.limits.rate.value; f.full(inFlight) || rate > 0 && f.throttle.starts.Wait(rate, now) > 0 {
+	if rate := f.limits.rate.value; f.fillsHint(inFlight) || rate > 0 && f.throttle.starts.Wait(rate, now) > 0 {
 		return false
 	}
 	f.throttle.take(now)

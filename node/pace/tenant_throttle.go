@@ -29,6 +29,7 @@ type Flow[T any] struct {
 	timerIndex int32   // 1-based index in Target.timers; 0 if absent
 	inFlight   int32   // dispatches in flight that Target.Start began
 	abandoned  int32   // those of them whose client has gone
+	limit      int32   // on inFlight; 0 means none. See Target.LimitFlow.
 	tenant     uint64  // 0 without Target.Introduce
 	finish     float64 // virtual finish time of the last dispatch; for a waiting flow, the start of its next
 	wakeAt     time.Time
@@ -149,7 +150,7 @@ func (o *flowThrottle) learn(s *Signal, rate, configured float64, started, now t
 	if o.rps >= configured {
 		o.rps = 0
 	}
-	if s.Failed && s.RetryAfter.OK {
+	if s.Throttled && s.RetryAfter.OK {
 		o.until = ratemath.Later(o.until, now.Add(s.RetryAfter.Wait))
 	}
 }

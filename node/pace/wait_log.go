@@ -18,7 +18,7 @@ func (t *Target[T]) recordWait(r waitreason.Reason, now time.Time) {
 // ownReason names the cause of a positive Flow.wait.
 func (f *Flow[T]) ownReason() waitreason.Reason {
 	switch {
-	case f.full(f.InFlight()):
+	case f.full():
 		return waitreason.Concurrency
 	case f.limits != nil && f.limits.rate.value > 0 && f.limits.rate.value == f.OwnRate(): // the target has asked for this rate
 		return waitreason.Rate

@@ -171,7 +171,7 @@ func TestDelayedSendIsReleasedOrRevoked(t *testing.T) {
 			q.Reconfigure(nil)
 		}, false, moment},
 		"the target asks its tenant to wait": {func(_ *Queue, first *Turn, _ context.CancelFunc) {
-			first.Release(pace.Signal{Status: 429, Failed: true, RetryAfter: pace.RetryAfter{Wait: time.Hour, OK: true}})
+			first.Release(pace.Signal{Status: 429, Failed: true, Throttled: true, RetryAfter: pace.RetryAfter{Wait: time.Hour, OK: true}})
 		}, false, moment},
 	} {
 		t.Run(name, func(t *testing.T) {

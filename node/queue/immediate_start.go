@@ -17,6 +17,9 @@ func (p *Place) Expect() bool {
 	if p.expectsStart || !p.first() {
 		return p.expectsStart
 	}
+	if rules := t.delivery.Load(); rules.HasMaxRetries && rules.MaxRetries == 0 { // a crash would use up the unsent job's only attempt
+		return false
+	}
 	if t.q.run.Load() != nil && t.pace.Room(p.tenantQueue.flow(), time.Now()) > t.expected {
 		p.expectsStart = true
 		t.expected++

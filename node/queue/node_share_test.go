@@ -22,7 +22,7 @@ func TestChangedShareKeepsTenantThrottles(t *testing.T) {
 			Runner: runner(func(turn *Turn) Verdict {
 				s.note(turn)
 				if turn.Entry.Lane == laneOf("api", 1) {
-					turn.Release(pace.Signal{Status: 429, Failed: true, RetryAfter: pace.RetryAfter{Wait: time.Hour, OK: true}})
+					turn.Release(pace.Signal{Status: 429, Failed: true, Throttled: true, RetryAfter: pace.RetryAfter{Wait: time.Hour, OK: true}})
 				}
 				return Ended
 			}),

@@ -42,7 +42,7 @@ func (t *Turn) MayAttempt(s *job.Snapshot) bool {
 	target := t.place.tenantQueue.target
 	o, line := &target.outage, target.q.cfg.Line
 	t.path = pathHash(urlOf(line, s.Job))
-	if !o.active.Load() && !wasTried(line, s) || !isPatient(line, s.Job) {
+	if !o.active.Load() && !wasTried(line, s) || !t.isPatient(s) {
 		return true
 	}
 	w := t.work(s)
@@ -58,7 +58,7 @@ func (t *Turn) MayAttempt(s *job.Snapshot) bool {
 }
 
 // ReportFailure records the failure of an attempt that MayAttempt has allowed, before Release. If the work now waits for its target,
-// ReportFailure returns the start of that wait. The queue then applies the backoff, unless the target has asked for a wait. A free
+// ReportFailure returns the start of that wait. The queue then applies the backoff, unless the attempt was throttled. A free
 // attempt uses no retry. If a job's free first attempt proves to be its own fault, ReportFailure lowers s.State.Uncharged.
 func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorClass) (since time.Time, free bool) {
 	target := t.place.tenantQueue.target
@@ -66,10 +66,13 @@ func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorCl
 		target.keepLimit()
 		return time.Time{}, true
 	}
-	o, line := &target.outage, target.q.cfg.Line
+	o := &target.outage
 	attempt := attemptOf(&sig, class, time.Since(t.slot.Started()))
-	if attempt.Failure == hold.Inconclusive || !isPatient(line, s.Job) {
+	if attempt.Failure == hold.Inconclusive || !t.isPatient(s) {
 		return time.Time{}, false
+	}
+	if attempt.Failure == hold.GaveUp && s.Job.Request.Route != "" { // a few long prompts are no outage
+		attempt.Failure = hold.Ran
 	}
 	w := t.work(s)
 	target.mu.Lock()
@@ -90,11 +93,17 @@ func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorCl
 	return v.Held.Since, v.Free
 }
 
+// ReportOwnFailure records, before Release, that the job rejects its response. Such a response neither starts nor ends an outage.
+func (t *Turn) ReportOwnFailure() { t.ownFailure = true }
+
 // noteResponse ends the outage if any attempt, even a waiting client's, has got the server's own response.
 func (t *target) noteResponse(turn *Turn, s *pace.Signal, now time.Time) {
 	o, started := &t.outage, cmp.Or(turn.slot.Started(), now)
 	responded := s.Status != 0 && failureOf(s, "", 0) == hold.Inconclusive
-	if responded && o.Respond(turn.Entry.ID, turn.path, started, now) {
+	provesUp := s.Status < http.StatusBadRequest || o.AcceptsError(turn.Entry.ID)
+	if turn.ownFailure {
+		o.Dismiss(turn.Entry.ID)
+	} else if responded && provesUp && o.Respond(turn.Entry.ID, turn.path, started, now) {
 		t.outageChanged(now)
 	}
 	if responded || s.MaxBacklog.Given() {

@@ -15,19 +15,12 @@ import (
 )
 
 // isPatient reports whether work has at least the default retries. Other work does not wait for a target that is down.
-func isPatient(line job.Line, j *job.Job) bool {
-	retries, usual := j.Request.MaxRetries, job.DefaultMaxRetries
-	if line == job.Deliveries {
-		retries, usual = webhookRetries(j), job.DefaultWebhookMaxRetries
+func (t *Turn) isPatient(s *job.Snapshot) bool {
+	retries, usual := t.Delivery().WebhookRetries(s.Job), job.DefaultWebhookMaxRetries
+	if t.place.tenantQueue.target.q.cfg.Line == job.Calls {
+		retries, usual = t.Delivery().Apply(*s).Job.Request.MaxRetries, job.DefaultMaxRetries
 	}
 	return retries < 0 || retries >= usual
-}
-
-func webhookRetries(j *job.Job) int {
-	if own := j.Request.WebhookMaxRetries; own != nil {
-		return *own
-	}
-	return job.DefaultWebhookMaxRetries
 }
 
 func urlOf(line job.Line, j *job.Job) string {
@@ -60,7 +53,7 @@ func failureOf(s *pace.Signal, class job.ErrorClass, took time.Duration) hold.Fa
 		return hold.Inconclusive
 	}
 	f := hold.OfStatus(s.Status, took)
-	if f != hold.Inconclusive && (s.Throttled || s.RetryAfter.OK) {
+	if f != hold.Inconclusive && s.Throttled {
 		return hold.Rejected
 	}
 	return f
@@ -113,7 +106,7 @@ func (t *Turn) work(s *job.Snapshot) hold.Work {
 	line := t.place.tenantQueue.target.q.cfg.Line
 	if w.Tried = wasTried(line, s); line == job.Deliveries {
 		w.Capped, w.Spare = r.WebhookMaxRetries != nil, math.MaxInt
-		if retries := webhookRetries(s.Job); retries >= 0 {
+		if retries := t.Delivery().WebhookRetries(s.Job); retries >= 0 {
 			w.Spare = max(retries+s.Webhook.Uncharged-s.Webhook.Attempts, 0)
 		}
 		return w
@@ -122,7 +115,9 @@ func (t *Turn) work(s *job.Snapshot) hold.Work {
 	if s.State.Open() {
 		tried--
 	}
-	w.Capped, w.Spare, w.Deadline = !r.DefaultRetries, max(s.Job.AttemptsAllowed(s.State)-tried-1, 0), time.UnixMilli(s.Job.Deadline)
+	w.Capped, w.Deadline = !r.DefaultRetries, time.UnixMilli(s.Job.Deadline)
+	w.Spare = max(t.Delivery().Apply(*s).Job.AttemptsAllowed(s.State)-tried-1, 0)
+	_, w.InGrace = s.Job.Throttled(s.State, time.Now())
 	return w
 }
 

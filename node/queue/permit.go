@@ -54,6 +54,8 @@ type Turn struct {
 
 	heldWhileDown   bool       // set by Release
 	expectedFailure bool       // see hold.Verdict.Expected
+	ownFailure      bool       // see ReportOwnFailure
+	exempt          bool       // see Loaded
 	beyondLimit     bool       // a delivery has started beside hung ones
 	heldWork        *hold.Work // set if MayAttempt has returned false
 	path            uint64     // set by MayAttempt
@@ -108,8 +110,11 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 
 func (t *target) markReleased(turn *Turn, now time.Time) {
 	turn.released, turn.place.turn = true, nil
-	if t.outage.active.Load() && t.outage.End(turn.Entry.ID, turn.path, now.Sub(cmp.Or(turn.slot.Started(), now))) {
+	if t.outage.End(turn.Entry.ID, turn.path, now.Sub(cmp.Or(turn.slot.Started(), now))) {
 		t.outageChanged(now)
+	}
+	if turn.exempt {
+		turn.place.tenantQueue.countExempt(-1, now)
 	}
 	if turn.abandoned {
 		t.pace.CountAbandoned(turn.slot, -1, now)

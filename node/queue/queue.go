@@ -15,6 +15,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/knownhosts"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
@@ -45,6 +46,8 @@ type Config struct {
 	PauseReason func(host string) waitreason.Reason
 	// DefaultHold, unless nil, returns how a host's work waits out an outage. The queue calls it together with Settings.
 	DefaultHold func(host string) hold.Default
+	// Delivery, unless nil, returns the rules for a host's work. The queue calls it together with Settings.
+	Delivery delivery.Source
 	// KnownHosts, unless nil, extends that hold to the targets that have responded to other processes.
 	KnownHosts *knownhosts.Set
 	// Draining, unless nil, reports whether the node is shutting down, which is final. No line of a batch starts then.

@@ -75,6 +75,7 @@ func (q *Queue) addTarget(name string) *target {
 		tenantQueues: map[uint64]*tenantQueue{}, present: map[job.ID]*Place{},
 	}
 	t.outage.Default = q.defaultHold(host)
+	t.reloadDelivery(t.idleSince)
 	t.metered.Store(settings.Metering.Enabled())
 	t.adaptive.Store(settings.Adaptive)
 	q.targets[name] = t

@@ -118,7 +118,9 @@ func (t *target) queueFor(tenant job.Tenant) *tenantQueue {
 		t.tenantQueues[owner] = l
 	}
 	if !l.shared() {
-		t.pace.Introduce(&l.ownFlow, owner, l.holdsCalls, time.Now())
+		now := time.Now()
+		t.pace.Introduce(&l.ownFlow, owner, l.holdsCalls, now)
+		l.limitFlow(now)
 	}
 	return l
 }

@@ -33,6 +33,7 @@ type tenantQueue struct {
 	retries int32 // jobs in the window with Place.retry
 
 	heldForOutage int32 // jobs in target.outage
+	exempt        int32 // see countExempt
 
 	holdsCalls  bool // a client waits for each job, so the window has no limit
 	more        bool // entries above high may exist only on disk

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/node/alarm"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/retry"
@@ -96,6 +97,8 @@ type Turn struct {
 	// Release frees the receiver's concurrency slot and passes on the pacing signal from the response. Deliver calls it exactly
 	// once.
 	Release func(pace.Signal)
+	// Delivery holds the rules of the receiver.
+	Delivery delivery.Rules
 	// Failures is the queue.Turn. It may be nil.
 	Failures interface {
 		ReportFailure(*job.Snapshot, pace.Signal, job.ErrorClass) (since time.Time, free bool)
@@ -142,7 +145,9 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 	}
 	var next job.Webhook
 	now := time.Now()
-	next, signal = d.Policy.next(s, reply, now, rand.Float64())
+	policy := d.Policy
+	policy.rules = t.Delivery
+	next, signal = policy.next(s, reply, now, rand.Float64())
 	if next.State != job.WebhookDelivered && t.Failures != nil {
 		next = t.afterFailure(s, next, signal, reply)
 	}
@@ -163,9 +168,9 @@ func (t *Turn) afterFailure(s job.Snapshot, next job.Webhook, signal pace.Signal
 	if free {
 		next.Uncharged, next.State = next.Uncharged+1, job.WebhookPending
 	}
-	queueBacksOff := !since.IsZero() && !signal.Throttled && !signal.RetryAfter.OK
+	queueBacksOff := !since.IsZero() && !signal.Throttled
 	if free || queueBacksOff && next.State == job.WebhookPending {
-		next.DueAt = time.Now().Add(pace.MinBackoff).UnixMilli()
+		next.DueAt = time.Now().Add(max(signal.RetryAfter.Wait, pace.MinBackoff)).UnixMilli()
 	}
 	return next
 }

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/retry"
@@ -15,6 +16,8 @@ type Policy struct {
 	MaxAttempts int
 	// BackoffMax caps the exponential backoff. RetryAfterMax caps a delay that the receiver requests.
 	BackoffMax, RetryAfterMax time.Duration
+
+	rules delivery.Rules // of the receiver; Deliver sets them
 }
 
 // DefaultMaxAttempts is one attempt and four retries, as a job has.
@@ -84,7 +87,7 @@ func (p Policy) next(s job.Snapshot, r Reply, now time.Time, jitter float64) (jo
 		w.State, w.DeliveredAt = job.WebhookDelivered, now.UnixMilli()
 	case v == rejected:
 		w.State = job.WebhookRejected
-	case v == unreachable || !s.MayRetryWebhook(w.Attempts-w.Uncharged, p.MaxAttempts, due):
+	case v == unreachable || !p.rules.MayRetryWebhook(s, w.Attempts-w.Uncharged, p.MaxAttempts, due):
 		w.State = job.WebhookFailed
 	default:
 		w.State, w.DueAt = job.WebhookPending, due.UnixMilli()

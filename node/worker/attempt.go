@@ -56,12 +56,13 @@ func (w *Worker) decide(run *jobRun, state sink.State) decision {
 	}
 	d := run.mode.decide(run, state)
 	free := run.uncharged || run.outcome.NoSocket() && run.inBackground()
+	leastWait := max(run.signal.RetryAfter.Wait, pace.MinBackoff)
 	if free || d.end != nil && w.isSpared(run) {
-		d = newDecision(run.Snapshot, run.outcome, pace.RetryAfter{}).withReason(run.outcome)
+		d = newDecision(run.Snapshot, run.outcome, run.signal.RetryAfter).withReason(run.outcome)
 		d.state.Uncharged++
-		d = w.Policy.retryOrFail(d, run.Snapshot, run.outcome, pace.MinBackoff)
+		d = w.Policy.retryOrFail(d, run.Snapshot, run.outcome, leastWait)
 	} else if run.held && d.end == nil {
-		d = w.Policy.retryOrFail(d, run.Snapshot, run.outcome, pace.MinBackoff)
+		d = w.Policy.retryOrFail(d, run.Snapshot, run.outcome, leastWait)
 	}
 	return d.byMember(run.member).withUsage(run.usage)
 }
@@ -99,7 +100,7 @@ func (w *Worker) record(ctx context.Context, run *jobRun, state sink.State, answ
 	tried := Answer{Outcome: *out, Attempt: s.State.Tried, Member: d.attempt.Member, Tried: true}
 	if d.end == nil {
 		*answer = tried
-		return w.scheduleRetry(ctx, t.Entry, *s, &d, answer)
+		return w.scheduleRetry(ctx, t.Entry, run.withTargetRetries(*s), &d, answer)
 	}
 	f := Final{Job: s.Job, From: d.state, End: *d.end, Payload: d.payload, Unconfirmed: d.cancelled, series: series, request: run.request}
 	v := w.finalStep(ctx, "finish", s.Job.ID, func() error { return w.Ending.End(ctx, f) })

@@ -69,7 +69,8 @@ func (m queuedMode) request(run *jobRun) {
 }
 
 func (m queuedMode) decide(run *jobRun, _ sink.State) decision {
-	return m.w.Policy.decide(retry.Policy.Next, run.Snapshot, run.outcome, run.signal.RetryAfter, rand.Float64())
+	s := run.withTargetRetries(run.Snapshot)
+	return m.w.Policy.decide(retry.Policy.Next, s, run.outcome, run.signal.RetryAfter, rand.Float64())
 }
 
 func (m queuedMode) report(run *jobRun, a Answer) {

@@ -18,5 +18,5 @@ func (w *Worker) reportFailure(run *jobRun, whole *pace.Signal) {
 		sig.ConnectError = truncateReason(run.outcome.Reason())
 	}
 	since, free := run.turn.ReportFailure(&run.Snapshot, sig, run.outcome.Class)
-	run.uncharged, run.held = free, !since.IsZero() && !sig.Throttled && !sig.RetryAfter.OK
+	run.uncharged, run.held = free, !since.IsZero() && !sig.Throttled
 }

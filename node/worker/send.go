@@ -34,6 +34,8 @@ func (w *Worker) send(run *jobRun) sink.State {
 	feedback.HungUp = run.sink.Interrupted()
 	if run.signal.Failed {
 		w.reportFailure(run, feedback)
+	} else if run.lacksRequired2xx() {
+		w.failUnaccepted(run)
 	}
 	run.turn.Release(*feedback)
 	crashpoint.Reach(crashpoint.Answered)

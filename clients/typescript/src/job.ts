@@ -110,6 +110,10 @@ export interface Job {
   reason?: string;
   redrive_of?: string;
   redriven_as?: string;
+  /** `max_retries` is set in the target's entry, not by the job. */
+  retries_from_target?: boolean;
+  /** The URL that gave the result, if the node followed a redirect. */
+  final_url?: string;
   /** The route through which the call arrived, and the model that it names. */
   route?: string;
   model?: string;

@@ -98,12 +98,8 @@ func (r *response) bucket(remaining, reset, header string) bucket {
 
 // resetIn parses seconds, a duration, a Unix time in seconds or milliseconds, an RFC 3339 time or an HTTP date.
 func (r *response) resetIn(value string) (time.Duration, bool) {
-	const epoch = 100_000_000 // as seconds to wait, this would be three years
-	if n, ok := number(value); ok && n >= epoch {
-		if n < 1000*epoch {
-			n *= 1000
-		}
-		return scale(n-float64(r.date().UnixMilli()), time.Millisecond), true
+	if ms, ok := r.msUntilUnixTime(value); ok {
+		return scale(ms, time.Millisecond), true
 	}
 	if d, ok := duration(value); ok {
 		return d, true
@@ -113,6 +109,19 @@ func (r *response) resetIn(value string) (time.Duration, bool) {
 	}
 	at, ok := httpDate(value)
 	return at.Sub(r.date()), ok
+}
+
+// msUntilUnixTime returns the milliseconds until a value that is a Unix time, in seconds or milliseconds. They may be negative.
+func (r *response) msUntilUnixTime(value string) (float64, bool) {
+	const epoch = 100_000_000 // as seconds to wait, this would be three years
+	n, ok := number(value)
+	if !ok || n < epoch {
+		return 0, false
+	}
+	if n < 1000*epoch {
+		n *= 1000
+	}
+	return n - float64(r.date().UnixMilli()), true
 }
 
 // ietfBuckets parses the RateLimit header of draft-ietf-httpapi-ratelimit-headers in its three syntaxes:

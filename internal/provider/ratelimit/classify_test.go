@@ -164,7 +164,7 @@ var providerForms = []form{
 	{"Ollama/full queue", 503, "", `{"error":"server busy, please try again.  maximum pending requests exceeded"}`, "throttled"},
 	{"any/503 with a wait", 503, "Retry-After: 9", "", "throttled 9s"},
 	{"any/500", 500, "X-RateLimit-Remaining: 0|X-RateLimit-Reset: 60", "", "transient"},
-	{"any/500 with a wait", 500, "Retry-After: 9", "", "transient overload 9s"},
+	{"any/500 with a wait", 500, "Retry-After: 9", "", "transient 9s"},
 	{"any/408", 408, "", "", "transient"},
 	{"any/425", 425, "", "", "transient"},
 	{"any/202 with a wait", 202, "Retry-After: 9", "", "success"},

@@ -102,10 +102,10 @@ func untilPacificMidnight(r *response) time.Duration {
 	return atLeastASecond(now.Add(-offset).Truncate(day).Add(day + offset).Sub(now))
 }
 
-// transient ignores the resets of rate limits, which many targets send with every response.
+// transient ignores the resets of rate limits, which many targets send with every response. Its Retry-After signals no
+// overload, because a CDN adds one to each of its errors.
 func transient(r *response) Verdict {
-	wait := retryAfter(r)
-	return Verdict{Class: Transient, Overload: r.status == 503 || wait.OK, Wait: wait}
+	return Verdict{Class: Transient, Overload: r.status == 503, Wait: retryAfter(r)}
 }
 
 func hasRetryAfter(r *response) bool { return retryAfter(r).OK }

@@ -28,8 +28,14 @@ func statedWait(r *response) Wait {
 	return retryAfter(r)
 }
 
+// maxUnixTimeAge is how far in the past a Unix time in Retry-After may be. An older one, such as 999999999, is a very long wait.
+const maxUnixTimeAge = 24 * time.Hour
+
 func retryAfter(r *response) Wait {
 	value := r.value("Retry-After")
+	if ms, ok := r.msUntilUnixTime(value); ok && -ms < float64(maxUnixTimeAge.Milliseconds()) {
+		return stated(atLeastASecond(scale(ms, time.Millisecond)), "Retry-After", value)
+	}
 	if d, ok := decimal(value, time.Second); ok {
 		return stated(roundUp(d), "Retry-After", value)
 	}

@@ -124,9 +124,12 @@ func (r *Registry) feedbackOf(l *lease, out *dispatch.Outcome, sig *pace.Signal)
 	responded := out.Status != 0 && !out.Silent
 	gaveUp := out.Class == job.Timeout || out.Canceled() && !errors.Is(out.Err, hangup.ErrPassed)
 	f := feedback{
-		verdict: verdictOf(*out, sig), started: out.StartedAt, retryAfter: sig.RetryAfter.Wait, maxConcurrent: sig.MaxConcurrent.Value,
+		verdict: verdictOf(*out, sig), started: out.StartedAt, maxConcurrent: sig.MaxConcurrent.Value,
 		hintTTL: r.cfg.HintTTL, broken: out.Class != "" && out.Class != job.Timeout, suspect: l.want.Suspect,
 		responded: responded, abandoned: !responded && gaveUp, down: sig.Down,
+	}
+	if sig.Throttled { // any other Retry-After delays only its job
+		f.retryAfter = sig.RetryAfter.Wait
 	}
 	f.rps, _ = sig.RequestedRate()
 	return f

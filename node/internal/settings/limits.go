@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"reflect"
 	"slices"
 	"strconv"
 	"time"
@@ -55,6 +56,10 @@ func (f *File) setLimits(d document) {
 		if d.Webhooks.HoldWhileDown == nil { // the time in which a backend starts is no limit for a receiver
 			t.HoldWhileDown = 0
 		}
+		t.Require2xx, t.MaxConcurrentPerTenant = false, 0
+		if d.Webhooks.MaxRetries == nil {
+			t.MaxRetries, t.HasMaxRetries = 0, false
+		}
 		return t
 	}
 	f.Targets = targets.Targets{Default: limits(), Hosts: map[string]targets.Target{}}
@@ -82,6 +87,11 @@ func (b block) applyTo(t targets.Target) targets.Target {
 	assign(&t.Shared, b.Shared)
 	assign(&t.Metering.CostPerMinute, b.CostPerMinute)
 	assign(&t.Metering.LearnLimits, b.LearnLimits)
+	assign(&t.Require2xx, b.Require2xx)
+	assign(&t.MaxConcurrentPerTenant, b.MaxConcurrentPerTenant)
+	if b.MaxRetries != nil {
+		t.MaxRetries, t.HasMaxRetries = *b.MaxRetries, true
+	}
 	if b.Timeout != nil {
 		t.Timeout = clampedSeconds(*b.Timeout)
 	}
@@ -122,6 +132,7 @@ func (d document) check(r *Report) {
 	if b := d.Webhooks; b.Cost != nil || b.CostPerMinute != nil || b.Weights != nil || b.LearnLimits != nil {
 		r.AddError("webhooks", errors.New("tpm, cost, cost_per_minute, weights and learn_limits apply to targets only"))
 	}
+	d.Webhooks.rejectJobKeys("webhooks", "max_retries", r)
 	first := map[string]string{} // the first key of each host
 	for _, e := range d.entries() {
 		host, valid := hostPattern(e.key)
@@ -170,6 +181,16 @@ func (b block) check(path string, r *Report) {
 	checkWord("cost", costRule, b.Cost, costOfJob, costLLMTokens)
 }
 
+// rejectJobKeys reports the keys for jobs that the block sets, except for the one that is allowed in it.
+func (b block) rejectJobKeys(path, allowed string, r *Report) {
+	const rule = "unset, because it applies only to jobs; set it under upstreams, pools or defaults"
+	eachKey(&b, &b, func(key string, value, _ reflect.Value) {
+		if key != allowed && findKey(jobKeys, key).name != "" && !value.IsNil() {
+			r.Reject(path+"."+key, rule, value.Elem())
+		}
+	})
+}
+
 func checkTargets(t targets.Targets, path string, r *Report) {
 	checkTarget(t.Default, path+".Default", r)
 	for host, target := range sorted(t.Hosts) {
@@ -187,6 +208,9 @@ func checkTarget(t targets.Target, path string, r *Report) {
 	r.Check(t.MaxConcurrent >= 1 && t.MaxConcurrent <= maxMaxConcurrent, path+".max_concurrent", maxConcurrentRule, t.MaxConcurrent)
 	r.Check(t.Timeout >= 0 && t.Timeout <= MaxTimeout, path+".timeout", timeoutRule, t.Timeout.Seconds())
 	r.Check(t.HoldWhileDown >= 0 && t.HoldWhileDown <= MaxTimeout, path+".hold_while_down", timeoutRule, t.HoldWhileDown.Seconds())
+	r.Check(t.MaxRetries >= job.MinMaxRetries && t.MaxRetries <= job.MaxMaxRetries, path+".max_retries", maxRetriesRule, t.MaxRetries)
+	perTenant := t.MaxConcurrentPerTenant
+	r.Check(perTenant >= 0 && perTenant <= maxMaxConcurrent, path+".max_concurrent_per_tenant", perTenantRule, perTenant)
 	budget, start := t.Metering.CostPerMinute, t.Metering.StartRPS
 	r.Check(validBudget(budget), path+".cost_per_minute", costPerMinuteRule, budget)
 	r.Check(start == 0 || start >= minRPS && start <= maxRPS, path+".StartRPS", "0 or "+rpsRule, start)

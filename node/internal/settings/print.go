@@ -90,6 +90,9 @@ func formatTarget(t targets.Target) string {
 	optional(t.Metering.LearnLimits, "learn_limits", "true")
 	optional(t.TenantHints, "hint_scope", hintScopeTenant)
 	optional(t.HoldWhileDown > 0 || t.NoDefaultHold, "hold_while_down", formatFloat(t.HoldWhileDown.Seconds()))
+	optional(t.HasMaxRetries, "max_retries", strconv.Itoa(t.MaxRetries))
+	optional(t.Require2xx, "require_2xx", "true")
+	optional(t.MaxConcurrentPerTenant > 0, "max_concurrent_per_tenant", strconv.Itoa(t.MaxConcurrentPerTenant))
 	return text + "}"
 }
 

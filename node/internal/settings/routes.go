@@ -128,6 +128,7 @@ func (f *File) setRoutes(d document, r *Report) {
 			route.MaxConcurrent, route.Adaptive = c.ofBackend()
 		}
 		b.check(path, r)
+		b.rejectJobKeys(path, "", r)
 		read := func(value *int64, key, rule string, most int64) int64 {
 			if value == nil {
 				return 0

@@ -147,7 +147,7 @@ func (s location) routeRule(depth int) string {
 	case depth == 1:
 		return "a block with an entry for each route"
 	case depth == 2 && s.name:
-		return "one of " + strings.Join(keyNames(allKeys), ", ")
+		return "one of " + strings.Join(keyNames(slices.Concat(routeKeys, limitKeys)), ", ")
 	case depth == 2:
 		return `a block of url and optional limits, such as {url: "https://api.example.com"}`
 	case strings.HasPrefix(s.path[2], "backends["):

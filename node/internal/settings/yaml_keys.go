@@ -22,6 +22,11 @@ type block struct {
 	LearnLimits   *bool              `yaml:"learn_limits"`
 	HoldWhileDown *int               `yaml:"hold_while_down"`
 
+	// These apply to jobs only.
+	MaxRetries             *int  `yaml:"max_retries"`
+	Require2xx             *bool `yaml:"require_2xx"`
+	MaxConcurrentPerTenant *int  `yaml:"max_concurrent_per_tenant"`
+
 	// These are nil after expandPerMinute.
 	RPM *float64 `yaml:"rpm"`
 	TPM *float64 `yaml:"tpm"`
@@ -37,7 +42,7 @@ type key struct {
 
 // The keys of block, and those of a route too, in the order in which error messages list them.
 var (
-	blockKeys = []key{
+	limitKeys = []key{
 		{"rps", rpsRule, "requests/s", normalizeFloat},
 		{"max_concurrent", maxConcurrentRule, "", normalizeWhole},
 		{"timeout", timeoutRule, "s", normalizeWhole},
@@ -53,7 +58,13 @@ var (
 		{"rpm", rpmRule, "", normalizeFloat},
 		{"tpm", costPerMinuteRule, "", normalizeFloat},
 	}
-	allKeys = slices.Concat(routeKeys, blockKeys)
+	jobKeys = []key{
+		{"max_retries", maxRetriesRule, "", normalizeWhole},
+		{"require_2xx", boolRule, "", normalizeBool},
+		{"max_concurrent_per_tenant", perTenantRule, "", normalizeWhole},
+	}
+	blockKeys = slices.Concat(limitKeys, jobKeys)
+	allKeys   = slices.Concat(routeKeys, blockKeys)
 )
 
 // findKey returns the key with that name, or the zero key.
@@ -92,6 +103,9 @@ const (
 	minCostPerMinute, maxCostPerMinute, costPerMinuteRule = 0.001, 1e12, "0 for no limit, or a number from 0.001 to 1000000000000"
 
 	maxMaxConcurrent, maxConcurrentRule = 65_536, `"auto", "auto up to N" or N, a whole number, 1 to 65536`
+
+	maxRetriesRule = "a whole number from 0 to 100, or -1 for no limit"
+	perTenantRule  = "a whole number from 1 to 65536, or 0 for no limit"
 
 	rpmRule       = "a number from 0.06 to 60000000000"
 	timeoutRule   = "whole seconds from 0 to 86400"

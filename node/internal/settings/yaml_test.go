@@ -20,6 +20,7 @@ func TestEmptyFiles(t *testing.T) {
 }
 
 func TestBrokenFiles(t *testing.T) {
+	const onlyJobs = "must be unset, because it applies only to jobs; set it under upstreams, pools or defaults"
 	const (
 		rps, slots = "must be a number from 0.001 to 1000000000", `must be "auto", "auto up to N" or N, a whole number, 1 to 65536`
 		seconds    = "must be whole seconds from 0 to 86400"
@@ -29,13 +30,13 @@ func TestBrokenFiles(t *testing.T) {
 		{"defaults: [", "", "go-yaml load error in parser (while parsing a flow node) at L2.C1: did not find expected node content"},
 		{"- rps: 1", "line 1", `must be a block of defaults, upstreams and webhooks, got "a list"`},
 		{"default: {rps: 1}", "default", `the name must be one of defaults, upstreams (or targets), webhooks, routes, pools`},
-		{"defaults:\n  rsp: 1", "defaults.rsp", `the name must be one of rps, max_concurrent, timeout, slow_start, share_by, shared, cost, cost_per_minute, weights, learn_limits, hint_scope, hold_while_down, rpm, tpm`},
+		{"defaults:\n  rsp: 1", "defaults.rsp", `the name must be one of rps, max_concurrent, timeout, slow_start, share_by, shared, cost, cost_per_minute, weights, learn_limits, hint_scope, hold_while_down, rpm, tpm, max_retries, require_2xx, max_concurrent_per_tenant`},
 		{"webhooks: {rps: fast}", "webhooks.rps", rps + ` (or a rate such as 100/min), got "fast"`},
 		{"webhooks: {rps: 1.000/min}", "webhooks.rps", rps + ` (three digits after a separator are ambiguous: write 1500 or 1.5), got "1.000/min"`},
 		{"webhooks: {rps: 900 tokens/min}", "webhooks.rps", rps + ` (or a rate such as 100/min), got "900 tokens/min"`},
 		{"webhooks:\n  rps: 0,5", "webhooks.rps", rps + ` (write no thousands separator, and a point for a fraction), got "0,5"`},
 		{"webhooks: {rps: “5”}", "webhooks.rps", rps + ` (remove the typographic quotes), got "“5”"`},
-		{"defaults:\n  rps:5", "defaults", `must be a block of rps, max_concurrent, timeout, slow_start, share_by, shared, cost, cost_per_minute, weights, learn_limits, hint_scope, hold_while_down, rpm, tpm (write a colon and a space after each name), got "rps:5"`},
+		{"defaults:\n  rps:5", "defaults", `must be a block of rps, max_concurrent, timeout, slow_start, share_by, shared, cost, cost_per_minute, weights, learn_limits, hint_scope, hold_while_down, rpm, tpm, max_retries, require_2xx, max_concurrent_per_tenant (write a colon and a space after each name), got "rps:5"`},
 		{"defaults:\n  rps:5\n  timeout: 1", "", `line 2: a name needs a colon and a space before its value, as in "rps: 5"`},
 		{"```yaml\ndefaults: {rps: 5}\n```", "", "line 1: remove the Markdown code fence"},
 		{"defaults:\n\trps: 5", "", "line 2: YAML does not allow tabs for indentation; use spaces"},
@@ -53,7 +54,7 @@ func TestBrokenFiles(t *testing.T) {
 		{"targets: {10.0.0.0/8: {}}", "targets.10.0.0.0/8", host},
 		{"targets: {'ftp://a.example': {}}", "targets.ftp://a.example", host},
 		{"upstreams: [a]", "upstreams", `must be a block with an entry for each host, got "a list"`},
-		{"upstreams: {a.example: 5}", "upstreams.a.example", `must be a block of rps, max_concurrent, timeout, slow_start, share_by, shared, cost, cost_per_minute, weights, learn_limits, hint_scope, hold_while_down, rpm, tpm, got "5"`},
+		{"upstreams: {a.example: 5}", "upstreams.a.example", `must be a block of rps, max_concurrent, timeout, slow_start, share_by, shared, cost, cost_per_minute, weights, learn_limits, hint_scope, hold_while_down, rpm, tpm, max_retries, require_2xx, max_concurrent_per_tenant, got "5"`},
 		{"upstreams: {a: {rps: {b: 1}}}", "upstreams.a.rps", rps + `, got "a block"`},
 		{"upstreams: {a: {timeout: 500ms}}", "upstreams.a.timeout", seconds + `, got "500ms"`},
 		{"upstreams:\n  ? [a]\n  : {rps: 1}", "upstreams.", host},
@@ -91,6 +92,11 @@ func TestBrokenFiles(t *testing.T) {
 		{"defaults: {weights: {a: 1, a: 2}}", "defaults.weights.a", `the name must be unique`},
 		{"defaults: {learn_limits: 7}", "defaults.learn_limits", `must be true or false, got "7"`},
 		{"webhooks: {learn_limits: true}", "webhooks", `tpm, cost, cost_per_minute, weights and learn_limits apply to targets only`},
+		{"defaults: {max_retries: -2}", "defaults.max_retries", `must be a whole number from 0 to 100, or -1 for no limit, got "-2"`},
+		{"pools: {a: {require_2xx: 200}}", "pools.a.require_2xx", `must be true or false, got "200"`},
+		{"upstreams: {a: {max_concurrent_per_tenant: -1}}", "upstreams.a.max_concurrent_per_tenant", `must be a whole number from 1 to 65536, or 0 for no limit, got "-1"`},
+		{"webhooks: {require_2xx: true}", "webhooks.require_2xx", onlyJobs + `, got "true"`},
+		{"routes: {a: {url: 'http://a.test', max_retries: 9}}", "routes.a.max_retries", onlyJobs + `, got "9"`},
 		{"defaults: {rps: 0}", "defaults.rps", rps + `, got "0"`},
 		{"defaults: {rps: 1e-300}", "defaults.rps", rps + `, got "1e-300"`},
 		{"defaults: {rps: -1}", "defaults.rps", rps + `, got "-1"`},

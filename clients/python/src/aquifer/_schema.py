@@ -149,6 +149,8 @@ class Job(TypedDict):
     reason: NotRequired[str]
     redrive_of: NotRequired[str]
     redriven_as: NotRequired[str]
+    retries_from_target: NotRequired[bool]
+    final_url: NotRequired[str]
     route: NotRequired[str]
     model: NotRequired[str]
     request_withheld: NotRequired[bool]

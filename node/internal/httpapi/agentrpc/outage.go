@@ -18,7 +18,8 @@ const (
 	outageCheckInterval = 4 * time.Second
 )
 
-// describeOutage returns why a job waits for a target that is down, and since when. It returns "" for any other job.
+// describeOutage returns why a job waits for a target that is down, and since when. A job that has failed an attempt, and has long
+// retries from its target's entry, counts too. describeOutage returns "" for any other job.
 func describeOutage(j *client.Job) (text string, since time.Time) {
 	const format = "The target has been down since %s. The job stays queued. Last error: %s"
 	var cause string
@@ -27,8 +28,20 @@ func describeOutage(j *client.Job) (text string, since time.Time) {
 	} else if n > 0 && !j.Status.Ended() && j.Attempts[n-1].Error == job.ConnectTimeout { // its next attempt is nearly always open
 		since, cause = time.UnixMilli(j.Attempts[n-1].StartedAt), string(job.ConnectTimeout)
 	} else {
+		return describeRetries(j)
+	}
+	return fmt.Sprintf(format, since.UTC().Format(time.RFC3339), cause), since
+}
+
+func describeRetries(j *client.Job) (text string, since time.Time) {
+	const format = "The job's attempts have failed since %s. It stays queued, and is retried. Last error: %s"
+	long := j.RetriesFromTarget && (j.MaxRetries < 0 || j.MaxRetries > job.DefaultMaxRetries)
+	if !long || j.Status.Ended() || len(j.Attempts) == 0 {
 		return "", since
 	}
+	first, last := j.Attempts[0], j.Attempts[len(j.Attempts)-1]
+	since = time.UnixMilli(first.StartedAt + first.DurationMS)
+	cause := cmp.Or(string(last.Error), fmt.Sprint("upstream returned ", last.ResponseStatus))
 	return fmt.Sprintf(format, since.UTC().Format(time.RFC3339), cause), since
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/worker"
@@ -23,12 +24,19 @@ type Queue interface {
 type Config struct {
 	Store          store.Store
 	Jobs, Webhooks Queue
-	// FailedTTL is how long a job is kept if recovery has to fail it.
-	FailedTTL time.Duration
+	Policy         Policy
 	// Tracer records the jobs that recovery fails. It is nil if tracing is off.
 	Tracer worker.Tracer
 	// Finished is called for each job that recovery fails. It may be nil.
 	Finished func(s job.Snapshot)
+}
+
+// Policy decides what becomes of a job whose attempt a crash has interrupted.
+type Policy struct {
+	// FailedTTL is how long the job is kept if that attempt was its last.
+	FailedTTL time.Duration
+	// Delivery may give the job other retries than the default.
+	Delivery delivery.Source
 }
 
 // Counts reports what Run found.
@@ -75,12 +83,12 @@ func (c Config) closeInterrupted(ctx context.Context) (int, error) {
 }
 
 // AfterCrash returns a job's state after a crash has interrupted its attempt a. The job fails if it has no attempts left or has
-// crashed too often, and is then kept for failedTTL.
-func AfterCrash(s job.Snapshot, a job.Attempt, failedTTL time.Duration) job.State {
+// crashed too often.
+func AfterCrash(s job.Snapshot, a job.Attempt, p Policy) job.State {
 	next := s.State.Interrupt(a)
-	if next.Crashes >= worker.MaxCrashes || next.Tried >= s.Job.AttemptsAllowed(next) {
+	if next.Crashes >= worker.MaxCrashes || next.Tried >= p.Delivery.Of(s.Job).Apply(s).Job.AttemptsAllowed(next) {
 		next, _ = next.Finish(s.Job.WithRetention(job.End{
-			Status: job.Failed, At: time.Now().UnixMilli(), Keep: failedTTL.Milliseconds(), Reason: string(job.CrashedWorker),
+			Status: job.Failed, At: time.Now().UnixMilli(), Keep: p.FailedTTL.Milliseconds(), Reason: string(job.CrashedWorker),
 		}))
 	}
 	return next
@@ -88,9 +96,9 @@ func AfterCrash(s job.Snapshot, a job.Attempt, failedTTL time.Duration) job.Stat
 
 // ForAdoption returns another process's job in the form in which it is stored. An open attempt, which began at startedAt, counts as
 // interrupted, as it does after a restart.
-func ForAdoption(ctx context.Context, local store.Finder, h store.Handed, startedAt int64, failedTTL time.Duration) store.Handed {
+func ForAdoption(ctx context.Context, local store.Finder, h store.Handed, startedAt int64, p Policy) store.Handed {
 	if !h.State.Phase().Ended() && h.State.Open() {
-		h.State = AfterCrash(h.Snapshot(), job.Attempt{Number: h.State.Tried, StartedAt: startedAt}, failedTTL)
+		h.State = AfterCrash(h.Snapshot(), job.Attempt{Number: h.State.Tried, StartedAt: startedAt}, p)
 		if h.State.Phase().Ended() && h.Job.HasWebhook() && !h.Job.Voided(h.State) {
 			h.Webhook = job.Webhook{State: job.WebhookPending}
 		}
@@ -110,7 +118,7 @@ func (c Config) recordCrash(ctx context.Context, i store.Interrupted) error {
 	if err != nil {
 		return err
 	}
-	end := AfterCrash(s, job.Attempt{Number: i.Attempt, StartedAt: i.StartedAt}, c.FailedTTL)
+	end := AfterCrash(s, job.Attempt{Number: i.Attempt, StartedAt: i.StartedAt}, c.Policy)
 	switch {
 	case s.State.Phase().Ended():
 		return nil

@@ -84,7 +84,7 @@ func (w *Webhooks) deliver(ctx context.Context, a *attempt, permit *queue.Turn) 
 	}
 	outcome, due := w.Deliverer.Deliver(lease, webhook.Turn{
 		Entry: permit.Entry, Held: permit.Held, Depart: permit.Depart, Release: permit.Release, Failures: permit,
-		Headers: dispatch.Headers(dispatch.Identity{NodeID: w.NodeID}, worker.LoadOf(permit)),
+		Headers: dispatch.Headers(dispatch.Identity{NodeID: w.NodeID}, worker.LoadOf(permit)), Delivery: permit.Delivery(),
 	})
 	switch outcome {
 	case webhook.Postponed:

@@ -21,8 +21,9 @@ const (
 	BadHandshake         // like Unconnected, but a URL with the wrong scheme causes it too
 	Closed               // a proxy for TCP, such as Docker's, has accepted the connection and closed it
 	NoServer             // a proxy for HTTP has no server for the path
-	Rejected             // like NoServer, but the response is throttled or has Retry-After, which have their own rules for retries
-	Ran                  // the request has probably run
+	Rejected             // like NoServer, but the response is throttled, which has its own rules for retries
+	GaveUp               // a proxy has stopped waiting for a request that has probably run
+	Ran                  // the server has failed the request, or the node has stopped waiting
 )
 
 // Unsent reports whether the request cannot have reached the host.
@@ -38,18 +39,20 @@ func OfStatus(status int, took time.Duration) Failure {
 		return IfQuick(NoServer, took)
 	case http.StatusServiceUnavailable, 521, 522, 523, 525, 526, 530:
 		return NoServer
-	case http.StatusInternalServerError, http.StatusGatewayTimeout, 520, 524:
+	case http.StatusGatewayTimeout, 524:
+		return GaveUp
+	case http.StatusInternalServerError, 520:
 		return Ran
 	}
 	return Inconclusive
 }
 
-// IfQuick returns f, or Ran if the attempt took long enough for a server to have worked on it.
+// IfQuick returns f, or GaveUp if the attempt took long enough for a server to have worked on it.
 func IfQuick(f Failure, took time.Duration) Failure {
 	if took < quick {
 		return f
 	}
-	return Ran
+	return GaveUp
 }
 
 // Attempt is a failed attempt.
@@ -67,7 +70,13 @@ type Work struct {
 	Bytes      int64     // what it takes in the store
 	Spare      int       // attempts that it has left before its last
 	Capped     bool      // it has its own number of retries, which caps the attempts that connect
+	InGrace    bool      // a throttled attempt uses no retry
 	Deadline   time.Time // zero if it has none
+}
+
+// paysFor reports whether an attempt with the failure uses one of the work's retries, even in an outage.
+func (w *Work) paysFor(f Failure) bool {
+	return w.Capped || f == GaveUp || f == Ran || f == Rejected && !w.InGrace
 }
 
 // Verdict is what a failed attempt means for its work.

@@ -16,7 +16,7 @@ const (
 	Lasting = 10 * time.Second
 	// grace is how long a job waits while too few have failed for an outage. It equals job.ThrottleGrace.
 	grace = 10 * time.Minute
-	// fewJobs is how many different jobs in a row must find no server before a host or a path is down.
+	// fewJobs is how many different jobs in a row must fail at a proxy before a host or a path is down.
 	fewJobs = 3
 	// manyJobs replaces fewJobs for failures that the jobs themselves often cause.
 	manyJobs = 10
@@ -58,7 +58,7 @@ type scope struct {
 // streak holds the failures of a scope since its last response.
 type streak struct {
 	jobs     [][16]byte // the first manyJobs
-	noServer int        // how many of them have found no server
+	atProxy  int        // how many of them have failed at a proxy
 	since    time.Time  // zero unless the scope is down
 	last     Attempt
 	failedAt time.Time
@@ -95,10 +95,10 @@ func (s *scope) fail(w *Work, r *record, a Attempt, now time.Time) {
 	if len(s.jobs) < manyJobs && !slices.Contains(s.jobs, w.ID) {
 		s.jobs = append(s.jobs, w.ID)
 		if a.Failure != Ran {
-			s.noServer++
+			s.atProxy++
 		}
 	}
-	if !s.down() && (r == nil || s.noServer >= fewJobs || len(s.jobs) == manyJobs) {
+	if !s.down() && (r == nil || s.atProxy >= fewJobs || len(s.jobs) == manyJobs) {
 		s.since = now
 	}
 }
@@ -195,7 +195,7 @@ func (o *Outage[T]) Fail(w Work, a Attempt, now time.Time, jitter float64) (v Ve
 		v.Held, v.Free = p, a.Failure.lacksServer() && !own && !w.Capped
 	}
 	if a.Failure != Rejected && !v.Held.Since.IsZero() {
-		r.backoff = backoff.Jitter(backoff.Delay(r.count, time.Second, o.BackoffMax), jitter)
+		r.backoff = min(backoff.Jitter(backoff.Delay(r.count, time.Second, o.BackoffMax), jitter), o.BackoffMax)
 	}
 	v.Expected = a.Failure == NoServer && path.down() && o.host.upAt.Sub(path.since) >= Lasting
 	v.ChargeFirst = own && r.count == 1 && r.free == 1
@@ -255,6 +255,15 @@ func (o *Outage[T]) Recall(w Work, a Attempt, since, now time.Time) {
 		}
 	}
 }
+
+// AcceptsError reports whether a job's error response, such as a 400, shows that the outage is over. An invalid request may be
+// rejected before it reaches what is down. So the response counts only if the job has met the outage, or if the host was unreachable.
+func (o *Outage[T]) AcceptsError(id [16]byte) bool {
+	return o.failing[id] != nil || o.host.last.Failure.Unsent()
+}
+
+// Dismiss records a failure that is the job's own and says nothing about the host. The job then follows its own backoff.
+func (o *Outage[T]) Dismiss(id [16]byte) { delete(o.failing, id) }
 
 // Respond records the server's own response to an attempt that began at started, which ends the outage of the host and of the path.
 // It reports whether held work may now be due. path is 0 for the request of a waiting client.

@@ -107,20 +107,20 @@ func (s *scene) want(ok bool, what string) {
 func near(got, want time.Duration) bool { return (got - want).Abs() < 100*time.Millisecond }
 
 func TestClassification(t *testing.T) {
-	for want, statuses := range map[Failure][]int{NoServer: {502, 503, 521, 522, 523, 525, 526, 530}, Ran: {500, 504, 520, 524}, Inconclusive: {200, 404, 429, 501}} {
+	for want, statuses := range map[Failure][]int{NoServer: {502, 503, 521, 522, 523, 525, 526, 530}, GaveUp: {504, 524}, Ran: {500, 520}, Inconclusive: {200, 404, 429, 501}} {
 		for _, status := range statuses {
 			if got := OfStatus(status, 3*time.Second); got != want {
 				t.Errorf("%d is failure %d, want %d", status, got, want)
 			}
 		}
 	}
-	if OfStatus(502, quick) != Ran || OfStatus(503, time.Minute) != NoServer {
+	if OfStatus(502, quick) != GaveUp || OfStatus(503, time.Minute) != NoServer {
 		t.Error("only a slow 502 has probably run")
 	}
 }
 
 func TestStreakThatMakesAnOutage(t *testing.T) {
-	for f, jobs := range map[Failure]int{Unconnected: 1, BadHandshake: 1, NoServer: 3, Closed: 3, Rejected: 3, Ran: 10} {
+	for f, jobs := range map[Failure]int{Unconnected: 1, BadHandshake: 1, NoServer: 3, Closed: 3, Rejected: 3, GaveUp: 3, Ran: 10} {
 		s := newScene(t)
 		s.failAll(jobs-1, f)
 		s.failAll(jobs-1, f)
@@ -156,7 +156,7 @@ func TestOwnRetriesCapTheAttemptsThatConnect(t *testing.T) {
 	s, w := newScene(t), work(0).last()
 	w.Capped = true
 	s.fail(work(0), NoServer)
-	s.want(near(s.wait(w), lastAttemptGap), "that the last attempt waits")
+	s.want(near(s.wait(w), maxRationedGap), "that the last attempt waits")
 	s.want(!s.fail(w, NoServer).Free && s.fail(w, Unconnected).Free, "a free attempt only without a connection")
 }
 
@@ -219,7 +219,7 @@ func TestPathStaysDownBesideOthersAndExpires(t *testing.T) {
 }
 
 func TestTrialsSlowToFifteenSeconds(t *testing.T) {
-	for f, jobs := range map[Failure]int{Unconnected: 1, NoServer: 50, Ran: 50} {
+	for f, jobs := range map[Failure]int{Unconnected: 1, NoServer: 50, Ran: 100} {
 		s := newScene(t)
 		s.hold(s.failAll(jobs, f)...)
 		s.want(s.trials(8*time.Second, f) < 3*time.Second, "a short gap at first")
@@ -229,6 +229,44 @@ func TestTrialsSlowToFifteenSeconds(t *testing.T) {
 		s.want(len(sent) == jobs && waited == 0 && slices.IsSortedFunc(sent, func(a, b Work) int { return int(a.Order) - int(b.Order) }),
 			"that a success releases all work in its order")
 	}
+}
+
+func TestTrialsThatUseARetryAreSpreadOverTheHold(t *testing.T) {
+	s := newScene(t)
+	began, jobs := s.now, s.failAll(3, GaveUp)
+	s.hold(jobs...)
+	var gaps []time.Duration
+	for range 12 {
+		sent, gap := s.next()
+		w := sent[0]
+		s.want(len(sent) == 1 && w.Order == uint64(len(gaps)%3), "that the jobs take turns")
+		gaps = append(gaps, gap)
+		s.fail(w, GaveUp)
+		if w.Spare--; w.Spare >= 0 {
+			s.hold(w)
+		}
+	}
+	s.want(gaps[0] < 2*time.Second && near(slices.Max(gaps), maxRationedGap), "gaps from a second to five minutes")
+	s.want(s.now.Sub(began) > 20*time.Minute, "that the retries last")
+}
+
+func TestThrottledTrialsAreRationedOnlyIfTheyUseARetry(t *testing.T) {
+	for _, inGrace := range []bool{true, false} {
+		s := newScene(t)
+		for _, w := range s.failAll(3, Rejected) {
+			w.InGrace = inGrace
+			s.hold(w)
+		}
+		s.want(near(s.trials(5*time.Minute, Rejected), maxGap) == inGrace, "15 s between free trials only")
+	}
+}
+
+func TestErrorResponseCountsOnlyForWorkThatHasMetTheOutage(t *testing.T) {
+	s := newScene(t)
+	s.failAll(10, Ran)
+	s.want(s.AcceptsError(work(0).ID) && !s.AcceptsError(work(20).ID), "only the job that has failed")
+	s.fail(work(1), Unconnected)
+	s.want(s.AcceptsError(work(20).ID), "any job after a failure to connect")
 }
 
 func TestHostsRecoveryEndsTheBackoffAtAllPaths(t *testing.T) {
@@ -259,7 +297,7 @@ func TestLastAttemptsWait(t *testing.T) {
 	s := newScene(t)
 	s.failAll(10, Ran)
 	s.hold(work(0).last(), work(1).last(), work(2))
-	for range 30 {
+	for range 5 {
 		sent, _ := s.next()
 		s.want(sent[0] == work(2), "the job that has retries")
 		s.fail(work(2), Ran)
@@ -268,7 +306,7 @@ func TestLastAttemptsWait(t *testing.T) {
 	}
 	s.Remove(work(2))
 	sent, waited := s.next()
-	s.want(len(sent) == 1 && near(waited, lastAttemptGap), "one last attempt after some minutes")
+	s.want(len(sent) == 1 && near(waited, maxRationedGap), "one last attempt after some minutes")
 	s.fail(sent[0], Ran)
 	s.pass(time.Second)
 	s.TryNow(s.now)
@@ -283,7 +321,7 @@ func TestLastAttemptWaitsOnlyIfItMayCount(t *testing.T) {
 	s.failAll(3, NoServer)
 	s.want(s.wait(work(0).last()) < 2*time.Second, "an early trial that is free")
 	s.fail(work(0), NoServer)
-	s.want(near(s.wait(work(20).last()), lastAttemptGap), "a wait for a job whose failures are its own")
+	s.want(near(s.wait(work(20).last()), maxRationedGap), "a wait for a job whose failures are its own")
 
 	s = newScene(t)
 	s.failAll(10, Ran)
@@ -301,7 +339,9 @@ func TestBackoffEndsEarly(t *testing.T) {
 			s.fail(work(0), NoServer)
 		}
 		end(s)
-		s.want(s.wait(work(0)) < time.Second, "no backoff "+name)
+		w := work(0)
+		w.InGrace = true
+		s.want(s.wait(w) < time.Second, "no backoff "+name)
 	}
 }
 

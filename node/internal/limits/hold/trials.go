@@ -2,6 +2,7 @@ package hold
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
@@ -15,8 +16,9 @@ const (
 	ageDivisor = 4
 	minGap     = 500 * time.Millisecond
 	maxGap     = 15 * time.Second
-	// lastAttemptGap is how long nothing else must have been sent before a job's last attempt is spent on a trial.
-	lastAttemptGap = 3 * time.Minute
+	// Trials that use a retry are rationed: they are spread over the hold, so that the retries last. maxRationedGap bounds how long
+	// work then waits after its host is back. It is also the wait before a job's last attempt is spent on a trial.
+	maxRationedGap = 5 * time.Minute
 	// lastChance is how long before its deadline work stops waiting. It covers the backoff of the default retries.
 	lastChance = 20 * time.Second
 )
@@ -27,6 +29,7 @@ type trials struct {
 	chosenAt  time.Time
 	startedAt time.Time     // zero unless the trial is in flight
 	slowest   time.Duration // of the attempts that have ended since the streak began
+	spare     int           // the sum of Work.Spare in the held work; set by Next
 }
 
 func (w *Work) nearsDeadline(at time.Time) bool {
@@ -47,15 +50,19 @@ func (o *Outage[T]) plan(w *Work, now time.Time) (due time.Time, trialOf *scope)
 	if r != nil && !unconnected && r.failedAt.After(ratemath.Later(o.host.recoveredAt, o.forcedAt)) {
 		due = r.failedAt.Add(r.backoff)
 	}
-	lastCounted := s.last.Failure == Rejected || s.last.Failure == Ran
-	usesRetry := !unconnected && (lastCounted || w.Capped || r != nil && o.isOwn(o.paths[w.Path], r))
+	usesRetry := !unconnected && (w.paysFor(s.last.Failure) || r != nil && o.isOwn(o.paths[w.Path], r))
+	rationed := usesRetry && (s.down() || s.failedAt.After(o.forcedAt))
 	switch {
 	case s.down() && ratemath.Later(s.since, s.chosenAt).Before(o.forcedAt):
 		trialOf = s
-	case w.Spare == 0 && usesRetry && (s.down() || s.failedAt.After(o.forcedAt)):
-		due, trialOf = ratemath.Later(s.failedAt, s.chosenAt).Add(lastAttemptGap), s
-	case s.down() && !s.seemsUp(now):
-		due, trialOf = ratemath.Later(due, s.nextTrial()), s
+	case rationed && w.Spare == 0:
+		due, trialOf = ratemath.Later(s.failedAt, s.chosenAt).Add(maxRationedGap), s
+	case (rationed || s.down()) && !s.seemsUp(now):
+		spread := period
+		if s.down() { // the same for all work, so that compare chooses the trial
+			spread = o.periodOf(s)
+		}
+		due, trialOf = ratemath.Later(due, s.nextTrial(spread, rationed)), s
 	}
 	if due = earlier(due, period.Until); w.nearsDeadline(due) {
 		due = w.Deadline.Add(-lastChance)
@@ -63,13 +70,33 @@ func (o *Outage[T]) plan(w *Work, now time.Time) (due time.Time, trialOf *scope)
 	return due, trialOf
 }
 
-// nextTrial returns when the next trial is due. One that hangs delays the next by at most maxGap.
-func (s *scope) nextTrial() time.Time {
-	if !s.startedAt.IsZero() {
-		return earlier(s.startedAt.Add(maxGap), s.seemsUpAt())
+// nextTrial returns when the next trial is due. Between two rationed trials the outage's age grows by a constant factor, with which
+// the spare attempts last until the end of p. A trial that hangs delays the next by at most maxGap, or by its rationed gap.
+func (s *scope) nextTrial(p Period, rationed bool) time.Time {
+	previous := ratemath.Later(p.Since, s.chosenAt)
+	age := max(previous.Sub(p.Since), time.Second)
+	gap := min(max(age/ageDivisor, minGap), maxGap)
+	if rationed {
+		factor := math.Pow(float64(p.Until.Sub(p.Since))/float64(age), 1/float64(s.spare+1))
+		gap = max(gap, min(time.Duration(float64(age)*(factor-1)), maxRationedGap))
 	}
-	previous := ratemath.Later(s.since, s.chosenAt)
-	return previous.Add(min(max(previous.Sub(s.since)/ageDivisor, minGap), maxGap))
+	if !s.startedAt.IsZero() {
+		return earlier(s.startedAt.Add(max(gap, maxGap)), s.seemsUpAt())
+	}
+	return previous.Add(gap)
+}
+
+// countSpare sets the spare attempts of each scope for which work is held.
+func (o *Outage[T]) countSpare(now time.Time) {
+	sums := make(map[*scope]int)
+	for _, w := range o.held {
+		if s, _ := o.awaited(w.Path, o.failing[w.ID], now); s != nil {
+			sums[s] += min(w.Spare, math.MaxInt16) // endless retries must not overflow the sum
+		}
+	}
+	for s, sum := range sums {
+		s.spare = sum
+	}
 }
 
 // seemsUpAt returns when the trial in flight will have taken so much longer than any failure that the host probably works on it.
@@ -110,6 +137,7 @@ func (o *Outage[T]) End(id [16]byte, path uint64, took time.Duration) (changed b
 // linear time.
 func (o *Outage[T]) Next(now time.Time) (ready []T, again time.Time) {
 	again, o.partial = now.Add(o.Limit), Period{}
+	o.countSpare(now)
 	candidates := make(map[*scope]T)
 	for item, w := range o.held {
 		o.countPartial(&w, now)

@@ -66,6 +66,11 @@ func (s *Service) view(host string, v queue.View) api.Target {
 		CostBudget: costBudgetView(v.Meter), LearnLimits: v.Meter.LearnLimits, DelayedKeys: v.Meter.DelayedKeys,
 	}
 	t.RPS.Default, t.MaxConcurrent.Default = s.policy.atDefaults(host)
+	rules := s.policy.TargetDelivery(host)
+	t.Require2xx, t.MaxConcurrentPerTenant = rules.Require2xx, rules.MaxConcurrentPerTenant
+	if rules.HasMaxRetries {
+		t.MaxRetries = &rules.MaxRetries
+	}
 	if slots := &t.MaxConcurrent; slots.Source == pace.SourceConfigured && s.policy.hasAutomaticLimit(host, slots.Effective) {
 		slots.Source = pace.SourceAuto
 	}

@@ -29,6 +29,12 @@ type Target struct {
 	AdaptivePlain bool          // like Adaptive, but only for a route's plain calls, and only if the node may probe the target
 	AwaitRestart  bool          // if HoldWhileDown is 0, work waits 30 s for a target that has responded before
 	NoDefaultHold bool          // if HoldWhileDown is 0, queued work does not wait an hour for a host that is down
+
+	// These apply to jobs, but not to the calls of routes, the lines of batches or POST /proxy. A receiver takes only MaxRetries.
+	MaxRetries             int  // the retries of work that sets none, or -1 for no limit; ignored without HasMaxRetries
+	HasMaxRetries          bool // MaxRetries is set
+	Require2xx             bool // retry any other status that would complete the job
+	MaxConcurrentPerTenant int  // jobs of one tenant in flight; 0 means no limit
 }
 
 // Targets holds the configured limits of all targets, or of all webhook receivers. It mirrors node.Targets.

@@ -94,7 +94,7 @@ func (s *Service) receiver(ctx context.Context) *handoff.Taker {
 	taker.Moved = func(work []store.Handed) {
 		s.Unreachable.Received(work)
 		for i, h := range work { // both regions may have accepted an idempotency key
-			work[i] = recovery.ForAdoption(ctx, s.Store, h, 0, 0)
+			work[i] = recovery.ForAdoption(ctx, s.Store, h, 0, recovery.Policy{})
 			if lacks := s.Allowed.lacks(needsOfWork(h)); lacks != "" {
 				forbidden = errors.New("the node refuses jobs of another region, because it lacks " + lacks)
 				s.logFailure(ctx, forbidden)

@@ -79,7 +79,7 @@ func (h *Heir) adopt(ctx context.Context, n Node, page []store.Pair) error {
 	}
 	var unfinished, failed []store.Handed
 	for _, w := range work {
-		if w = recovery.ForAdoption(ctx, h.Store, w, w.Job.CreatedAt, h.FailedTTL); w.Finished() {
+		if w = recovery.ForAdoption(ctx, h.Store, w, w.Job.CreatedAt, h.Recovery); w.Finished() {
 			failed = append(failed, w)
 		} else {
 			unfinished = append(unfinished, w)

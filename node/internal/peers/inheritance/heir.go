@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/duplicates"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
@@ -46,9 +47,9 @@ type Config struct {
 	// NeedsPeer means that a member list without peers proves nothing, because this node may be cut off.
 	NeedsPeer bool
 	Taker     *handoff.Taker
-	// FailedTTL is how long a job is kept if its interrupted attempt was its last.
-	FailedTTL time.Duration
-	Logger    *slog.Logger
+	// Recovery decides what becomes of a job whose attempt was interrupted.
+	Recovery recovery.Policy
+	Logger   *slog.Logger
 }
 
 // Heir holds the jobs of the store's former nodes until it may adopt them. It is safe for concurrent use.

@@ -114,7 +114,7 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[s
 		return err
 	}
 	for _, c := range absent {
-		if h := recovery.ForAdoption(ctx, r.cfg.Local, c.Handed, c.progress.At, r.cfg.FailedTTL); h.Finished() {
+		if h := recovery.ForAdoption(ctx, r.cfg.Local, c.Handed, c.progress.At, r.cfg.Recovery); h.Finished() {
 			finished, finishedBytes, stored = append(finished, h), finishedBytes+int64(c.size), append(stored, c.Job.ID)
 		} else {
 			h.Job.Moves = max(1, h.Job.Moves) // a store adopts no job that has never moved

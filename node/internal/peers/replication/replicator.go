@@ -18,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/internal/valkeyscript"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -55,8 +56,8 @@ type Config struct {
 	WaitReplicas int
 	// Takeover is how long a lease must have lapsed before its node's jobs are taken over.
 	Takeover time.Duration
-	// FailedTTL is how long a job is kept if its interrupted attempt was its last.
-	FailedTTL time.Duration
+	// Recovery decides what becomes of a job whose attempt was interrupted.
+	Recovery recovery.Policy
 	// Backlog returns the number of unfinished jobs and pending webhooks.
 	Backlog    func() int
 	Logger     *slog.Logger

@@ -77,8 +77,8 @@ func TestBacklogReturnsToItsOwnerInOrder(t *testing.T) {
 	})
 }
 
-func TestBacklogDoesNotReturnBehindALongerQueue(t *testing.T) {
-	for newer, returns := range map[int]bool{60: true, 300: false} {
+func TestBacklogReturnsOnlyToAMuchShorterQueue(t *testing.T) {
+	for newer, returns := range map[int]bool{5: true, 100: false, 300: false} {
 		runDisplaced(t, func(t *testing.T, d displaced) {
 			d.submit(150)
 			d.restartOwner()

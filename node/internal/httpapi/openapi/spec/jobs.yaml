@@ -248,7 +248,7 @@ components:
           away: {type: boolean, description: "The node has left its cluster, and may have jobs on its disk."}
     Job:
       type: object
-      description: A job. Lists omit `headers`, `webhook_headers`, `waiting`, `attempts` and `result`. Secrets in `url`, `webhook_url` and the headers are redacted.
+      description: A job. Lists omit `headers`, `webhook_headers`, `waiting`, `attempts` and `result`. Secrets in `url`, `final_url`, `webhook_url` and the headers are redacted.
       required: [job_id, status, user_id, url, method, webhook_url, created_at, execute_before, max_retries, webhook]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
@@ -264,6 +264,8 @@ components:
         execute_before: {type: integer, format: int64, description: "The deadline that the client set, or 0."}
         execute_after: {type: integer, format: int64, description: When a delayed job is due.}
         max_retries: {type: integer}
+        retries_from_target: {type: boolean, description: "The job sets no retries, and `max_retries` is what its target's entry now says."}
+        final_url: {type: string, description: "The URL that gave the result, if the node followed a redirect. Lists omit it."}
         webhook_max_retries: {type: integer}
         timeout_ms: {type: integer, format: int64}
         cost: {type: number, format: double}

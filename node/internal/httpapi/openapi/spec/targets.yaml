@@ -164,6 +164,9 @@ components:
         slow_start: {type: boolean, description: Slow start applies after the next idle period.}
         account_queue: {type: string, description: The value that the target sent in a response header.}
         max_backlog: {type: integer, description: The backlog limit that the target asked for. 0 means no limit.}
+        max_retries: {type: integer, description: The retries of jobs that set none. Absent for the default.}
+        require_2xx: {type: boolean, description: A job is retried until it gets a 2xx.}
+        max_concurrent_per_tenant: {type: integer, description: The jobs of one tenant that may be in flight.}
         breaker: {$ref: "#/components/schemas/Breaker"}
         ordered: {$ref: "#/components/schemas/Override"}
         backlog: {type: integer, description: The number of unfinished jobs.}

@@ -18,8 +18,8 @@ import (
 )
 
 var (
-	firstSeed = flag.Uint64("seed", 1, "first seed of TestGeneratedFaultsDelayNoBystander")
-	seeds     = flag.Uint64("seeds", 10, "number of its workloads")
+	firstSeed = flag.Uint64("seed", 1, "first seed of the generated workloads")
+	seeds     = flag.Uint64("seeds", 10, "number of generated workloads")
 )
 
 // workload is traffic to a host that works, of which a part fails.
@@ -227,5 +227,40 @@ func TestPoisonJobsAtTheEndOfABacklogAreNoOutage(t *testing.T) {
 				t.Errorf("a poison job went %q in %d ms", fixture.Story(j), j.Progress.ElapsedMS)
 			}
 		}
+	})
+}
+
+func TestRetryAfterOfAnErrorDelaysOnlyItsJob(t *testing.T) {
+	for _, code := range []int{500, 502} {
+		play(t, func(t *testing.T, s *fixture.Stage) {
+			end, failed := replyWith(nodetest.Status(code).With("Retry-After", "60"))(s.Target), s.Submit()
+			time.Sleep(time.Second)
+			end()
+			within(t, time.Second, "the user's next job", func() { s.Ended(s.Submit()) })
+			if j := s.Settled(failed); j.Status != "completed" || j.Progress.ElapsedMS < 60_000 {
+				t.Errorf("the job went %q in %d ms", fixture.Story(j), j.Progress.ElapsedMS)
+			}
+		})
+	}
+}
+
+func TestInvalidRequestDoesNotEndAHold(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Answer(func(r nodetest.Request) nodetest.Reply {
+			if string(r.Body) == "invalid" {
+				return nodetest.Status(400)
+			}
+			return nodetest.Status(500)
+		})
+		var ids []string
+		for second := range 90 {
+			ids = append(ids, submit(s, 2, 2)...)
+			if second%3 == 2 {
+				s.Submit(func(sub *client.Submission) { sub.Body = []byte("invalid") })
+			}
+			time.Sleep(time.Second)
+		}
+		s.Target.Reply(nodetest.Status(200))
+		wantDelivered(t, s, ids)
 	})
 }

@@ -154,3 +154,21 @@ func TestAdvertisedBacklogLastsThroughAnOutageAndAPause(t *testing.T) {
 		}, fixture.Takes(1, 1), func(c *node.Config) { c.Pacing.MaxPendingPerUpstream = 10 })
 	}
 }
+
+func TestLastHeldJobOfADeadPathKeepsItsBackoff(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		end, billing := atPath("/billing", nodetest.Status(502))(s.Target), fixture.To(s.Target.URL("/billing"))
+		ids, began := []string{s.Submit(billing), s.Submit(billing), s.Submit(billing)}, time.Now()
+		beside := outage{beside: "/mail"}
+		beside.waitUntil(s, began.Add(10*time.Second))
+		for _, id := range ids[:2] {
+			s.Override(http.MethodPost, "/jobs/"+id+"/cancel", "")
+		}
+		beside.waitUntil(s, began.Add(10*time.Minute))
+		if sends := mostSends(s.Target); sends > 11 {
+			t.Errorf("the job was sent %d times in ten minutes", sends)
+		}
+		end()
+		wantDelivered(t, s, ids[2:])
+	})
+}

@@ -63,6 +63,7 @@ func outages() map[string]outage {
 	reset, hang := replyWith(nodetest.Reset()), replyWith(nodetest.Hang())
 	billing, slow502 := atPath("/billing", nodetest.Status(502)), replyWith(nodetest.Status(502).Late(8*s))
 	maintenance := replyWith(nodetest.Status(503).With("Retry-After", "2"))
+	cdnError := replyWith(nodetest.Status(502).With("Retry-After", "60"))
 	return map[string]outage{
 		"a quiet application is deployed":  {fault: badGateway, lasts: 40 * s, jobs: 2, within: 35 * s, sends: 7},
 		"one service behind a gateway":     {fault: billing, lasts: 30 * m, jobs: 20, beside: "/mail", within: 5 * m, sends: 10},
@@ -85,6 +86,11 @@ func outages() map[string]outage {
 		"more retries":                     {fault: badGateway, lasts: 2 * m, jobs: 2, edit: retries(5), within: 2 * m, sends: 6},
 		"more retries cannot connect":      {fault: refuse, lasts: 50 * m, jobs: 2, edit: retries(4), within: 20 * s},
 		"retries without end":              {fault: badGateway, lasts: 2 * h, jobs: 5, edit: retries(-1), within: 6 * m},
+		"an entry with more retries":       {fault: badGateway, settings: "max_retries: 5", lasts: 59 * m, jobs: 3, within: 5 * m, sends: 21},
+		"an entry with endless retries":    {fault: status(500), settings: "max_retries: -1", lasts: 3 * h, jobs: 2, within: 6 * m, sends: 46},
+		"a gateway times out":              {fault: status(504), lasts: 5 * m, jobs: 5, within: 5 * m, sends: 5},
+		"a brief deploy with own retries":  {fault: badGateway, lasts: 13 * s, jobs: 1, edit: retries(4), within: 20 * s},
+		"a CDN's error has Retry-After":    {fault: cdnError, lasts: 8 * m, jobs: 1, within: 5 * m, sends: 9},
 		"a receiver is deployed":           {webhooks: true, fault: badGateway, lasts: 50 * m, jobs: 3, within: 6 * m, sends: 21},
 		"a receiver has lost its database": {webhooks: true, fault: status(500), lasts: 30 * m, jobs: 20, within: 20 * s, sends: 11},
 		"a receiver with more retries":     {webhooks: true, fault: refuse, lasts: 50 * m, jobs: 1, edit: retries(10), within: 20 * s},
@@ -96,12 +102,13 @@ func outages() map[string]outage {
 		"a poison job at a quiet host":   {fails: true, fault: badGateway, jobs: 1, after: 10 * m, within: 11 * m, sends: 15},
 		"a poison job at a busy path":    {fails: true, fault: billing, jobs: 1, beside: "/billing", within: 20 * s, sends: 7},
 		"a job kills its server":         {fails: true, fault: atPath("/billing", nodetest.Reset()), jobs: 1, beside: "/mail", within: 20 * s},
-		"three lines are too slow":       {fails: true, fault: status(504), jobs: 3, within: 17 * s, sends: 5},
+		"three poison jobs time out":       {fails: true, fault: status(504), jobs: 3, after: 15 * m, within: 35 * m, sends: 5},
 		"a job exhausts its worker":      {fails: true, fault: slow502, jobs: 1, within: m, sends: 5},
 		"the hold is off":                {fails: true, fault: badGateway, settings: "hold_while_down: 0", jobs: 3, within: 17 * s, sends: 5},
+		"an entry with fewer retries":    {fails: true, fault: refuse, settings: "max_retries: 1", jobs: 3, within: 6 * s},
 		"a shorter hold":                 {fails: true, fault: badGateway, settings: "hold_while_down: 2m", jobs: 3, after: 2 * m, within: 3 * m},
 		"fewer retries":                  {fails: true, fault: refuse, jobs: 3, edit: retries(3), within: 20 * s},
-		"own retries cap the sends":      {fails: true, fault: badGateway, jobs: 3, edit: retries(5), within: 12 * m, sends: 6},
+		"own retries cap the sends":      {fails: true, fault: badGateway, jobs: 3, edit: retries(5), within: 45 * m, sends: 6},
 		"a webhook with fewer retries":   {fails: true, webhooks: true, fault: refuse, jobs: 1, edit: retries(4), within: 20 * s},
 		"the receiver's hold is shorter": {fails: true, webhooks: true, fault: refuse, settings: "hold_while_down: 1m", jobs: 1, within: 17 * m},
 	}

@@ -120,6 +120,7 @@ function request(job) {
     ["Priority", job.priority],
     ["Redrive", job.request_withheld && isFinished(job) && "Not possible: its request was not stored."],
     ["Redrive of", jobLink(job.redrive_of)],
+    ["Final URL", job.final_url],
     ["Redriven as", jobLink(job.redriven_as)],
     ["Webhook", maskURLs(job.webhook_url)],
     ["Delivery", state !== "none" && [badge(state), attempts > 0 && muted(` ${plural(attempts, "attempt")}, last ${error ?? status}`)]],
