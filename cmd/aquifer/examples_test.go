@@ -27,6 +27,7 @@ var examplePages = []string{
 	"docs/guides/pace.md",
 	"docs/guides/pools.md",
 	"docs/guides/proxy.md",
+	"docs/guides/receive-webhooks.md",
 	"docs/guides/results.md",
 	"docs/guides/resume.md",
 	"docs/guides/retries.md",

@@ -10,7 +10,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -67,15 +70,72 @@ func TestFrontDoorOrdersByRepository(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := map[string]string{}
-	for j, err := range node.List(t.Context(), client.Query{UserID: "github"}) {
+	for j, err := range node.List(t.Context(), client.Query{}) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got[j.IdempotentKey] = j.OrderKey
+		got[j.IdempotentKey] = j.UserID + " " + j.OrderKey
 	}
-	if want := map[string]string{"json": "42", "form": "42", "none": ""}; !maps.Equal(got, want) {
-		t.Errorf("the order keys are %q, want %q", got, want)
+	if want := map[string]string{"json": "github-42 42", "form": "github-42 42", "none": "github "}; !maps.Equal(got, want) {
+		t.Errorf("the users and order keys are %q, want %q", got, want)
 	}
+}
+
+// The events share an order key, so each request shows that the previous event has finished.
+func TestWebhookRecipeRetriesAnEventUntilItIsAcceptedOrRejected(t *testing.T) {
+	const secret, event = "secret of the hook", `{"repository": {"id": 42}}`
+	requests := make(chan string, 10)
+	handler := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		request := r.Header.Get("X-Github-Delivery") + " " + r.Header.Get("X-Aqueduct-Attempt")
+		requests <- request
+		switch request {
+		case "deployed 1":
+			w.WriteHeader(http.StatusNotFound)
+		case "invalid 1":
+			w.Header().Set("X-Aqueduct-No-Retry", "true")
+			w.WriteHeader(http.StatusBadRequest)
+		}
+	}))
+	t.Cleanup(handler.Close)
+	config := filepath.Join(t.TempDir(), "aquifer.yaml")
+	text := strings.ReplaceAll(readFile(t, webhookRecipe+"aquifer.yaml"), "app.example.com", handler.URL)
+	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := serve(t, append(webhookRecipeVariables(t), "CONFIG_PATH="+config)...)
+	door := startFrontDoor(t, "GITHUB_WEBHOOK_SECRET="+secret, "HANDLER_URL="+handler.URL, "AQUIFER_SERVER="+c.url)
+	for _, id := range []string{"deployed", "invalid", "valid"} {
+		if status := postEvent(t, door, id, secret, event); status != http.StatusAccepted {
+			t.Fatalf("delivery %s: status %d", id, status)
+		}
+	}
+	for _, want := range []string{"deployed 1", "deployed 2", "invalid 1", "valid 1"} {
+		if got := <-requests; got != want {
+			t.Fatalf("the handler got the event and attempt %q, want %q", got, want)
+		}
+	}
+}
+
+func TestRecipesHaveTheConfigurationOfTheWebhookGuide(t *testing.T) {
+	blocks := blocksOf(readFile(t, "../../docs/guides/receive-webhooks.md"))
+	config, script := blocks[0].text, blocks[1].text
+	_, entry, _ := strings.Cut(config, "app.example.com:\n")
+	for _, path := range []string{webhookRecipe + "aquifer.yaml", "../../deploy/canalis/targets.yaml"} {
+		if entry == "" || !strings.Contains(readFile(t, path), entry) {
+			t.Errorf("%s lacks the entry of:\n%s", path, config)
+		}
+	}
+	want := "export " + strings.Join(webhookRecipeVariables(t), "\nexport ") + "\nCONFIG_PATH="
+	if !strings.HasPrefix(script, want) {
+		t.Errorf("the guide starts the node with:\n%s\nwant:\n%s", script, want)
+	}
+}
+
+const webhookRecipe = "../../deploy/webhooks/"
+
+func webhookRecipeVariables(t *testing.T) []string {
+	t.Helper()
+	return regexp.MustCompile(`(?m)^\w+=.*`).FindAllString(readFile(t, webhookRecipe+"aquifer.env"), -1)
 }
 
 // postEvent sends a signed event to the front door and returns the status.
@@ -93,7 +153,7 @@ func startFrontDoor(t *testing.T, env ...string) string {
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("the front door is a Python program; make deps installs Python")
 	}
-	cmd := exec.CommandContext(t.Context(), "python3", "../../deploy/webhooks/github.py")
+	cmd := exec.CommandContext(t.Context(), "python3", webhookRecipe+"github.py")
 	cmd.Env = append(append(cmd.Environ(), "PORT=0", "no_proxy=127.0.0.1"), env...)
 	out, err := cmd.StdoutPipe()
 	if err != nil {

@@ -12,11 +12,12 @@ x-image: &image
 x-node: &node
   <<: *image
   depends_on: [valkey, canalis] # so that both outlive the nodes, which deregister at shutdown
+  env_file: ../webhooks/aquifer.env # room for a day's jobs, because Canalis does not retry a 429
   healthcheck: {test: [CMD, /usr/bin/aquifer, health, --ready], interval: 5s, timeout: 6s}
   stop_grace_period: 40s
 
 x-settings: &settings
-  CONFIG_PATH: /etc/aquifer/targets.yaml
+  CONFIG_PATH: /etc/aquifer/canalis/targets.yaml
   AQUIFER_REGISTRY_URL: http://canalis:8080/register
   AQUIFER_INBOUND_RPS_ENABLED: "true" # advertises the rate at which Canalis may send its backlog
   # The nodes form no cluster, which would override Canalis' placement. They share idempotency keys, results and WebSocket
@@ -24,6 +25,7 @@ x-settings: &settings
   AQUIFER_VALKEY_URL: valkey://valkey:6379
   AQUIFER_REMOTE_IDEMPOTENCY_ENABLED: "true"
   AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS: "2000" # a wait is better than a 503, which Canalis does not retry
+  AQUIFER_REMOTE_IDEMPOTENCY_TTL_SECONDS: 72h # as long as a node keeps a completed job
   AQUIFER_REMOTE_RESULT_ENABLED: "true"
 
 services:

@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""A minimal front door: verifies GitHub's webhooks and queues each one as a job. See docs/guides/webhooks.md."""
+"""A minimal front door: verifies GitHub's webhooks and queues each one as a job.
+
+Run the node with aquifer.yaml and aquifer.env, which set the retries. See docs/guides/receive-webhooks.md.
+"""
 
 import base64
 import hashlib
@@ -32,15 +35,16 @@ def repository_id(body: bytes) -> str:
 
 def submit(headers: Message, body: bytes) -> int:
     """Stores the event in the node, and returns the status for GitHub."""
+    repository = repository_id(body)
     job = {
-        "user_id": "github",
+        # The node sends one event of a user at a time, so repositories must be different users to run side by side.
+        "user_id": f"github-{repository}" if repository else "github",
         "idempotent_key": headers["X-GitHub-Delivery"],
-        "order_key": repository_id(body),
+        "order_key": repository,
         "method": "POST",
         "url": HANDLER_URL,
         "headers": {name: headers[name] for name in PASSED_ON if name in headers},
         "body_base64": base64.b64encode(body).decode(),
-        "max_retries": -1,
     }
     request = urllib.request.Request(NODE + "/jobs", json.dumps(job).encode(), {"X-Aqueduct-Durability": "sync"})
     if TOKEN:
