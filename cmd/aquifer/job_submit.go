@@ -223,7 +223,7 @@ func parseHeaderFlag(flag string, list []string) (map[string]string, error) {
 func (*submitCommand) examples() string {
 	return `Examples:
   aquifer job submit --url https://example.com/ --wait
-  aquifer job submit --url https://api.example.com/v1/x --webhook https://example.com/hook \
+  aquifer job submit --url https://api.example.com/v1/x --webhook https://example.com/hook/order-17 \
       --user alice --key order-17 --header 'Authorization: Bearer ...' --body-file order.json
   echo '{"user_id":"alice","idempotent_key":"order-17","method":"GET",
          "url":"https://example.com/"}' | aquifer job submit -

@@ -26,8 +26,9 @@ func Example() {
 		IdempotentKey: "invoice-42",
 		Method:        http.MethodPost,
 		URL:           "https://api.example.com/invoices",
+		Headers:       map[string]string{"Idempotency-Key": "invoice-42"}, // The target may get the request twice.
 		Body:          []byte(`{"amount":100}`),
-		WebhookURL:    "https://app.example.com/results",
+		WebhookURL:    "https://app.example.com/results/invoice-42",
 	})
 	if err != nil {
 		fmt.Println(err)

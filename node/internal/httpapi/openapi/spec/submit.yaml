@@ -135,9 +135,9 @@ components:
             idempotent_key: invoice-17
             method: POST
             url: https://api.example.com/charges
-            headers: {Content-Type: application/json}
+            headers: {Content-Type: application/json, Idempotency-Key: invoice-17}
             body: '{"amount": 12}'
-            webhook_url: https://app.example.com/results
+            webhook_url: https://app.example.com/results/invoice-17
   responses:
     Accepted:
       description: The node has stored a new job.
