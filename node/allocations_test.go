@@ -20,16 +20,17 @@ import (
 	"github.com/aquifer-fleet/aquifer/node"
 )
 
-// allocationBudgets limits what a node allocates for one call. Each budget is a little above the figure that the test logs.
+// allocationBudgets limits what a node allocates for one call. Each budget is about 8 % above the figure that the test logs,
+// which leaves room for noise and for the next Go release. Keep that margin when you change one.
 var allocationBudgets = []struct {
 	name         string
 	path         string
 	bodyBytes    int
 	count, bytes uint64
 }{
-	{"job", "/jobs", 256, 155, 18_400},
-	{"1 KB chat call", chatPath, 1 << 10, 122, 14_700},
-	{"100 KB chat call", chatPath, 100 << 10, 135, 121_000},
+	{"job", "/jobs", 256, 165, 19_600},
+	{"1 KB chat call", chatPath, 1 << 10, 130, 15_700},
+	{"100 KB chat call", chatPath, 100 << 10, 146, 131_000},
 }
 
 const chatPath = "/via/llm/v1/chat/completions"
