@@ -19,6 +19,7 @@ func TestBatchContinuesTheFilesOfV080(t *testing.T) { checkReleasedBatchFiles(t,
 func TestBatchContinuesTheFilesOfV090(t *testing.T) { checkReleasedBatchFiles(t, "v0.9.0") }
 
 func TestBatchContinuesTheFilesOfV0100(t *testing.T) { checkReleasedBatchFiles(t, "v0.10.0") }
+func TestBatchContinuesTheFilesOfV0110(t *testing.T) { checkReleasedBatchFiles(t, "v0.11.0") }
 
 func checkReleasedBatchFiles(t *testing.T, release string) {
 	archive, err := zip.OpenReader("../../node/internal/systemtest/storage/testdata/released/" + release + "/command.zip")

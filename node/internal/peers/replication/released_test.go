@@ -28,6 +28,7 @@ const (
 	fixturesV080     = "testdata/v0.8.0/"
 	fixturesV090     = "testdata/v0.9.0/"
 	fixturesV0100    = "testdata/v0.10.0/"
+	fixturesV0110    = "testdata/v0.11.0/"
 	releasedKey      = "kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk"
 	releasedTarget   = "127.0.0.1:9000"
 	releasedReceiver = "127.0.0.1:9001"
@@ -57,12 +58,17 @@ func TestCopiesOfV0100AreAdoptedAndTheirWorkRuns(t *testing.T) {
 	checkReleasedCopies(t, fixturesV0100, "first", "second", "third")
 }
 
+func TestCopiesOfV0110AreAdoptedAndTheirWorkRuns(t *testing.T) {
+	checkReleasedCopies(t, fixturesV0110, "first", "second", "third")
+}
+
 func TestCopiedUsersOfV060CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV060) }
 func TestCopiedUsersOfV070CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV070) }
 func TestCopiedUsersOfV080CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV080) }
 func TestCopiedUsersOfV090CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV090) }
 
 func TestCopiedUsersOfV0100CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV0100) }
+func TestCopiedUsersOfV0110CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV0110) }
 
 func TestCopiedUsageOfV0100IsRead(t *testing.T) {
 	written := time.Date(2027, time.January, 3, 8, 0, 0, 0, time.UTC)
@@ -72,6 +78,18 @@ func TestCopiedUsageOfV0100IsRead(t *testing.T) {
 	}
 	got, err := l.Totals(t.Context(), usage.DayOf(written), usage.Key{Route: "site"})
 	if err != nil || len(got) != 2 || got[1].User != "ip-203.0.113.7" || got[1].Calls != 2 {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestCopiedUsageOfV0110IsRead(t *testing.T) {
+	written := time.Date(2027, time.January, 4, 15, 0, 0, 0, time.UTC)
+	l, _ := usage.Open(t.Context(), nil, slog.New(slog.DiscardHandler), written) // it has no store that could fail
+	if err := l.CompareCopies(t.Context(), releasedReplicator(t, fixturesV0110), written); err != nil {
+		t.Fatal(err)
+	}
+	got, err := l.Totals(t.Context(), usage.DayOf(written), usage.Key{Route: "site"})
+	if err != nil || len(got) != 1 || got[0].User != "(visitors)" || got[0].Calls != 3 {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
@@ -146,6 +164,10 @@ func TestBackupsOfV090RestoreAndTheirWorkRuns(t *testing.T) {
 
 func TestBackupsOfV0100RestoreAndTheirWorkRuns(t *testing.T) {
 	checkReleasedBackups(t, fixturesV0100, "first", "second", "third")
+}
+
+func TestBackupsOfV0110RestoreAndTheirWorkRuns(t *testing.T) {
+	checkReleasedBackups(t, fixturesV0110, "first", "second", "third")
 }
 
 func checkReleasedBackups(t *testing.T, fixtures string, ordered ...string) {

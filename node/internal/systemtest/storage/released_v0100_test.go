@@ -26,30 +26,32 @@ func TestOrderKeysAndRevocationsOfV0100StillApply(t *testing.T) {
 }
 
 func TestHeldWorkAndKnownHostsOfV0100OutlastAnOutage(t *testing.T) {
-	outageStoresOfV0100.open(t, func(t *testing.T, s *fixture.Stage) {
-		machine := s.Net.MachineAt("target.test", "127.0.0.1")
-		s.Node.Start()
-		// Only the stored known hosts let this job wait.
-		s.StartViaRequest("POST", "/jobs", `{"user_id":"ada","idempotent_key":"new","method":"POST","url":"http://127.0.0.1:9002/job"}`).
-			Want(t, 201, "queued")
-		time.Sleep(10 * time.Minute)
-		servers := make(map[string]*nodetest.Server)
-		for _, port := range []string{"9000", "9001", "9002"} {
-			servers[port] = s.Add(nodetest.NewServer(machine, port))
-		}
-		time.Sleep(10 * time.Minute)
-		for port, server := range servers {
-			posts := 0
-			for _, r := range server.Requests() {
-				if r.Method == "POST" {
-					posts++
-				}
+	outageStoresOfV0100.open(t, checkReleasedOutage)
+}
+
+func checkReleasedOutage(t *testing.T, s *fixture.Stage) {
+	machine := s.Net.MachineAt("target.test", "127.0.0.1")
+	s.Node.Start()
+	// Only the stored known hosts let this job wait.
+	s.StartViaRequest("POST", "/jobs", `{"user_id":"ada","idempotent_key":"new","method":"POST","url":"http://127.0.0.1:9002/job"}`).
+		Want(t, 201, "queued")
+	time.Sleep(10 * time.Minute)
+	servers := make(map[string]*nodetest.Server)
+	for _, port := range []string{"9000", "9001", "9002"} {
+		servers[port] = s.Add(nodetest.NewServer(machine, port))
+	}
+	time.Sleep(10 * time.Minute)
+	for port, server := range servers {
+		posts := 0
+		for _, r := range server.Requests() {
+			if r.Method == "POST" {
+				posts++
 			}
-			if posts != 1 {
-				t.Errorf("port %s received %d POST requests, want 1", port, posts)
-			}
 		}
-	})
+		if posts != 1 {
+			t.Errorf("port %s received %d POST requests, want 1", port, posts)
+		}
+	}
 }
 
 func TestVisitorsOfV0100AreReportedByAddress(t *testing.T) {
