@@ -5,6 +5,7 @@
 package retry
 
 import (
+	"net/http"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -38,11 +39,24 @@ func (p Policy) Next(
 		next, uncharged = s.Job.Throttled(s.State, now)
 	}
 	failures := s.State.Retries() - s.State.Uncharged
+	if s.Job.Request.MaxRetries < 0 { // the end of a hold must not begin an endless back-off again
+		failures = max(failures, serverFailures(s.State))
+	}
 	if uncharged {
 		failures = s.State.Uncharged
 		p.BackoffMax = min(p.BackoffMax, throttledBackoffMax)
 	}
 	return next, p.Delay(failures, hint, jitter), s.State.Tried < s.Job.AttemptsAllowed(next)
+}
+
+// serverFailures counts the recorded attempts that a server or its proxy has failed without asking for a wait, free ones included.
+func serverFailures(s job.State) (n int) {
+	for _, a := range s.Attempts {
+		if a.Status >= http.StatusInternalServerError && !a.Asked || a.Error == job.ConnClosed || a.Error == job.ConnReset {
+			n++
+		}
+	}
+	return n
 }
 
 // NextRelayed is Next for a job whose client waits for the response. The back-off is halved, so that it starts at half a second as
