@@ -76,6 +76,9 @@ func (in incident) allowedSends() (sends int) {
 		at += wait
 		sends++
 	}
+	if in.failure == "502 Retry-After" { // outside a hold, it replaces the backoff
+		sends = max(sends, 1+int(in.lasts/time.Minute))
+	}
 	if in.restartAt > 0 {
 		sends *= 2
 	}
