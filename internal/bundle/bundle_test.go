@@ -234,6 +234,52 @@ func TestLargeResponseIsFetchedAlone(t *testing.T) {
 	})
 }
 
+// pollAll sends a burst of polls whose responses have a size, and returns how many were served twice.
+func (p *peer) pollAll(t *testing.T, size int) (repeated int64) {
+	t.Helper()
+	results := p.burst(t, http.MethodGet, func(_ int, r *http.Request) *http.Request {
+		r.URL.RawQuery = "padding=" + strconv.Itoa(size)
+		return r
+	})
+	wantOwnResponses(t, results)
+	for i, got := range results {
+		if len(got.body) != size {
+			t.Errorf("request %d got %d bytes", i, len(got.body))
+		}
+	}
+	return p.served.Load() - burstSize
+}
+
+func TestLargeResponsesOfABundleAreBoundedTogether(t *testing.T) {
+	for _, size := range []int{smallResponseBytes + 1, 60_000} {
+		withPeer(t, func(t *testing.T, p *peer) {
+			p.pollAll(t, size)
+			bundled := burstSize - p.singles.Load()
+			if bundled == 0 || bundled*int64(size) > p.bundles.Load()*maxResponseBytes {
+				t.Errorf("%d bundles have carried %d responses of %d bytes", p.bundles.Load(), bundled, size)
+			}
+		})
+	}
+}
+
+func TestSmallResponsesAreServedOnce(t *testing.T) {
+	withPeer(t, func(t *testing.T, p *peer) {
+		if repeated := p.pollAll(t, smallResponseBytes); repeated != 0 || p.bundles.Load() == 0 {
+			t.Errorf("%d were served twice, in %d bundles", repeated, p.bundles.Load())
+		}
+	})
+}
+
+func TestBoundCountsAResponseThatIsWrittenInParts(t *testing.T) {
+	w := &response{largeBytes: new(atomic.Int64)}
+	for range 2 * maxResponseBytes >> 10 {
+		_, _ = w.Write(make([]byte, 1<<10))
+	}
+	if !w.tooLarge || len(w.body) != maxResponseBytes {
+		t.Errorf("the response holds %d bytes", len(w.body))
+	}
+}
+
 func TestMemberWithoutBundlesGetsSingleRequestsUntilItIsUpgraded(t *testing.T) {
 	withPeer(t, func(t *testing.T, p *peer) {
 		p.intercept = http.NotFound

@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/gather"
@@ -33,10 +34,14 @@ func Serve(w http.ResponseWriter, r *http.Request, next http.Handler, log *slog.
 		return
 	}
 	served := make(chan *response, len(requests))
+	largeBytes := new(atomic.Int64)
 	for i, request := range requests {
 		go func() {
 			growStack(i)
-			resp := &response{position: i, header: make(http.Header, 16), limited: request.Method == http.MethodGet}
+			resp := &response{position: i, header: make(http.Header, 16)}
+			if request.Method == http.MethodGet {
+				resp.largeBytes = largeBytes
+			}
 			resp.serve(next, request, log)
 			served <- resp
 		}()
@@ -101,7 +106,8 @@ func readRequests(w http.ResponseWriter, r *http.Request) (requests []*http.Requ
 // response is the http.ResponseWriter of a request in a bundle.
 type response struct {
 	position int
-	limited  bool // by maxResponseBytes
+	// largeBytes is what the large responses of the bundle have written. It is nil unless the request can be sent again.
+	largeBytes *atomic.Int64
 
 	status   int
 	header   http.Header
@@ -139,11 +145,23 @@ func (w *response) WriteHeader(status int) {
 var errTooLarge = errors.New("the response is too large for a bundle")
 
 func (w *response) Write(b []byte) (int, error) {
-	if w.tooLarge = w.tooLarge || w.limited && len(w.body)+len(b) > maxResponseBytes; w.tooLarge {
+	if w.tooLarge = w.tooLarge || !w.reserve(len(b)); w.tooLarge {
 		return 0, errTooLarge
 	}
 	w.body = append(w.body, b...)
 	return len(b), nil
+}
+
+// reserve reports whether the bundle has room for n more bytes of the response.
+func (w *response) reserve(n int) bool {
+	size := len(w.body) + n
+	if w.largeBytes == nil || size <= smallResponseBytes {
+		return true
+	}
+	if len(w.body) <= smallResponseBytes { // the earlier writes have not been counted
+		n = size
+	}
+	return w.largeBytes.Add(int64(n)) <= maxResponseBytes
 }
 
 // SetReadDeadline saves http.ResponseController the cost of an error. The request is in memory.
