@@ -123,6 +123,8 @@ type Config struct {
 	completedTTLSet, failedTTLSet bool `env:"-"`
 	// connectRateSet does the same for WebSocket.ConnectRPS.
 	connectRateSet bool `env:"-"`
+	// sslCertFile and sslCertDir are SSL_CERT_FILE and SSL_CERT_DIR, which Go defines.
+	sslCertFile, sslCertDir string `env:"-"`
 }
 
 // AutoInt is a setting that is either a non-negative integer or Auto.

@@ -168,6 +168,8 @@ func (c *Config) complete(vars map[string]string, hostname string) {
 	c.holdLimitSet = vars[holdLimitVariable] != ""
 	c.connectRateSet = vars[connectRateVariable] != ""
 	c.completedTTLSet, c.failedTTLSet = vars[completedTTLVariable] != "", vars[failedTTLVariable] != ""
+	c.sslCertFile = vars["SSL_CERT_FILE"]
+	c.sslCertDir = vars["SSL_CERT_DIR"]
 	c.Cluster.addSpareSecret()
 	c.Listen = cmp.Or(c.Listen, portOnly(c.Port))
 	c.NodeID = cmp.Or(c.NodeID, c.Cluster.SelfID, vars["FLY_MACHINE_ID"], hostname)

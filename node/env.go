@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle"
@@ -30,18 +31,25 @@ type env struct {
 	conns    *connlimit.Limiter // nil without Deps.Descriptors
 	features lifecycle.Features
 
+	authorities authorities
+
 	draining atomic.Bool
 	via      atomic.Pointer[routes.Service] // nil until the routes exist
 	tokens   atomic.Pointer[auth.Tokens]    // nil until the API exists
 }
 
 func newEnv(cfg Config, deps Deps) *env {
-	e := &env{cfg: cfg, deps: deps.withDefaults()}
+	e := &env{cfg: cfg, deps: deps.withDefaults(), authorities: newAuthorities(&cfg)}
 	if deps.Dial == nil || deps.LookupIP != nil { // a Dial alone may resolve names in its own way
 		e.followIP = e.deps.LookupIP
 	}
 	e.conns = e.newConnLimiter()
 	return e
+}
+
+// newInternalClient returns a client for the servers that an operator has configured, to which AQUIFER_EGRESS does not apply.
+func (e *env) newInternalClient(allow ...string) (*egress.Client, error) {
+	return egress.New(egress.Config{Dial: e.deps.Dial, LookupIP: e.followIP, Authorities: e.authorities.system, Allow: allow})
 }
 
 func (e *env) register(f feature) { e.features = append(e.features, f) }

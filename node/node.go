@@ -177,8 +177,9 @@ func (n *Node) Client() *client.Client {
 	return c
 }
 
-// Reload reads the YAML file with its API key files, the TLS certificate and the token files again and applies them to the running
-// node. Overrides and the limits learned from targets are kept. Each of the three is applied unless it is invalid, which is reported
+// Reload reads the YAML file with its API key files, the TLS certificate, the certificate authorities and the token files
+// again and applies them to the running node. SSL_CERT_FILE is read only if FromEnv was given that variable.
+// Overrides and the limits learned from targets are kept. Each file is applied unless it is invalid, which is reported
 // as a *ConfigError that lists every problem. So is a YAML file that leaves a route that works without a working backend.
 // That check can take a few seconds. The node repeats it in the background, and applies the file once it passes.
 func (n *Node) Reload() error { return n.instance.reload() }

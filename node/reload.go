@@ -52,19 +52,20 @@ type reloader struct {
 type reloadOptions struct{ force, keepChecking bool }
 
 // The values of the metric label source.
-const sourceConfig, sourceCertificate, sourceTokens = "config", "certificate", "tokens"
+const sourceConfig, sourceCertificate, sourceAuthorities, sourceTokens = "config", "certificate", "authorities", "tokens"
 
 func newReloader(e *env, routePorts *ports.Set) *reloader {
 	l := &reloader{
 		env: e, ports: routePorts,
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "aquifer_reload_failures_total", Help: "Reloads that kept the previous contents of a file, by source: config, certificate, tokens.",
+			Name: "aquifer_reload_failures_total",
+			Help: "Reloads that kept the previous contents of a file, by source: config, certificate, authorities, tokens.",
 		}, []string{"source"}),
 		failed: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "aquifer_reload_failed", Help: "1 if the latest reload of the source has failed, and otherwise 0.",
 		}, []string{"source"}),
 	}
-	for _, source := range []string{sourceConfig, sourceCertificate, sourceTokens} {
+	for _, source := range []string{sourceConfig, sourceCertificate, sourceAuthorities, sourceTokens} {
 		l.failures.WithLabelValues(source)
 		l.record(source, nil)
 	}
@@ -78,10 +79,12 @@ type reloadSource struct {
 	load       func() ([]settings.Warning, error)
 }
 
-// reloadSources lists the YAML file last, so that the check of its backends does not delay a revocation.
+// reloadSources lists the YAML file last, so that the check of its backends does not delay a revocation, and
+// trusts the new authorities.
 func (l *reloader) reloadSources(o reloadOptions) []reloadSource {
 	return []reloadSource{
 		{sourceCertificate, l.cfg.TLS.enabled(), func() ([]settings.Warning, error) { return nil, l.loadCertificate() }},
+		{sourceAuthorities, l.authorities.configured(), func() ([]settings.Warning, error) { return nil, l.loadAuthorities() }},
 		{sourceTokens, l.cfg.Auth.hasFiles(), l.reloadTokens},
 		{sourceConfig, l.cfg.ConfigPath != "", func() ([]settings.Warning, error) { return l.reloadTargets(o) }},
 	}

@@ -51,27 +51,37 @@ func (l *reloader) loadCertificate() error {
 
 // watchCertificate serves a renewed certificate without a reload, because cert-manager only replaces the files.
 func (l *reloader) watchCertificate(ctx context.Context) error {
+	return l.watch(ctx, sourceCertificate, l.renewCertificate)
+}
+
+// watchAuthorities does the same for the certificate authorities.
+func (l *reloader) watchAuthorities(ctx context.Context) error {
+	return l.watch(ctx, sourceAuthorities, l.loadAuthorities)
+}
+
+// watch calls renew at each interval, and records a failure that lasts.
+func (l *reloader) watch(ctx context.Context, source string, renew func() error) error {
 	failures := 0
 	for ctxtime.Sleep(ctx, certificateCheckInterval) {
-		err := l.renewCertificate()
+		l.mu.Lock()
+		err := renew()
+		l.mu.Unlock()
 		if err == nil {
 			failures = 0
-			l.record(sourceCertificate, nil)
+			l.record(source, nil)
 			continue
 		}
 		failures++
-		if failures == 2 { // the first check may have fallen between the writes of the two files
-			l.record(sourceCertificate, err)
-			l.deps.Logger.Error("the TLS files are invalid; keeping the previous certificate", "error", err)
+		if failures == 2 { // the first check may have fallen between two writes
+			l.record(source, err)
+			l.deps.Logger.Error("the TLS files are invalid; keeping the previous contents", "source", source, "error", err)
 		}
 	}
 	return nil
 }
 
-// renewCertificate loads the certificate if it has changed.
+// renewCertificate loads the certificate if it has changed. The caller holds l.mu.
 func (l *reloader) renewCertificate() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	served, stored := l.certificate.Load(), l.cfg.TLS.load(new(settings.Report)) // loadCertificate reports invalid files
 	if served == nil || slices.EqualFunc(served.chain.Certificate, stored.chain.Certificate, bytes.Equal) {
 		return nil

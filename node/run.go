@@ -41,6 +41,7 @@ func (n *instance) reload() error {
 // run implements Node.Run. It calls ready once the node serves requests.
 func (n *instance) run(ctx context.Context, ready func(net.Addr)) error {
 	defer n.embedded.Close()
+	n.reloads.loadFirstAuthorities()
 	l, err := n.listen(ctx)
 	if err != nil {
 		return err

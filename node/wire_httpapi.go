@@ -135,6 +135,9 @@ func (w *apiWiring) addReload() {
 	if w.cfg.TLS.enabled() {
 		w.register(feature{Name: "certificate", Run: w.reloads.watchCertificate})
 	}
+	if w.authorities.configured() {
+		w.register(feature{Name: "authorities", Run: w.reloads.watchAuthorities})
+	}
 	if w.cfg.ConfigPath != "" {
 		w.register(feature{Name: "pending reload", Run: w.reloads.applyPendingFiles})
 	}

@@ -74,7 +74,7 @@ func (w *peerWiring) addCluster(ctx context.Context) error {
 		RouteOf:    batches.RouteOf, Draining: w.draining.Load, Full: w.storage.full, MemoryLimit: w.memoryLimit(), LastNodes: lastNodes,
 		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
 		DirectTimeout: w.cfg.Proxy.DirectTimeout(), MaxBodyBytes: w.cfg.peerBodyBytes(), MaxIdleConns: w.idleConns(),
-		Dial: w.deps.Dial, LookupIP: w.followIP, Reach: w.transport.reach, Census: &w.census,
+		Dial: w.deps.Dial, LookupIP: w.followIP, Authorities: w.authorities.system, Reach: w.transport.reach, Census: &w.census,
 		Logger: w.deps.Logger, Registerer: w.deps.Registry,
 		PassesOn:   w.passesOn,
 		NonHolders: func(key job.Key) func(string) bool { return w.keys.NonHolders(key) }, // w.keys is set below
@@ -153,7 +153,7 @@ func (w *peerWiring) newMemberProvider(tenants *membership.ActiveTenants, wasAlo
 			Heartbeat: seconds(c.HeartbeatSecs), TTL: seconds(c.InstanceTTLSecs), Idle: seconds(c.IdleSecs),
 			Busy: tenants.Busy, Work: tenants.All, Load: tenants.Count, Logger: w.deps.Logger, Registerer: w.deps.Registry,
 		}, link.Config{
-			Target: w.cfg.Valkey.target(c.ValkeyURL), Timeout: milliseconds(c.ValkeyTimeoutMS), Logger: w.deps.Logger,
+			Target: w.valkeyTarget(c.ValkeyURL), Timeout: milliseconds(c.ValkeyTimeoutMS), Logger: w.deps.Logger,
 			AddRoundTrips: !w.cfg.hasMembershipTimeout(),
 		}), nil
 	default:

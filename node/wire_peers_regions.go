@@ -85,7 +85,7 @@ func (w *peerWiring) addRegions(ctx context.Context) error {
 		return err
 	}
 	// Other regions are usually at private addresses, which AQUIFER_EGRESS may forbid to jobs.
-	peers, err := egress.New(egress.Config{Dial: w.deps.Dial, LookupIP: w.followIP})
+	peers, err := w.newInternalClient()
 	if err != nil {
 		return err
 	}
@@ -129,7 +129,8 @@ func (w *peerWiring) newRegionRouter(peers *egress.Client, signer cluster.Seal, 
 		GateCooldown: seconds(c.GateCooldownSeconds), RetryAfter: seconds(c.RetryAfterSeconds),
 		PinTTL: w.cfg.QueuedTTL() + max(w.cfg.FailedTTL(), w.cfg.CompletedTTL()), CompletedPinTTL: w.cfg.CompletedTTL(),
 		SharedIdempotency: w.cfg.claimsKeys(), Successor: w.regionMoves.Successor, Retired: w.regionMoves.Retired,
-		Changed: w.pool.registry.RegionsChanged, WrapTransport: w.telemetry.tracer.PeerTransport("hop"), Logger: w.deps.Logger, Registerer: w.deps.Registry,
+		Authorities: w.authorities.system,
+		Changed:     w.pool.registry.RegionsChanged, WrapTransport: w.telemetry.tracer.PeerTransport("hop"), Logger: w.deps.Logger, Registerer: w.deps.Registry,
 	})
 }
 

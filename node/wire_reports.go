@@ -13,7 +13,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/version"
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/console"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet"
@@ -129,7 +128,7 @@ func (w *reportWiring) addFleet() error {
 		return err
 	}
 	// Other nodes are usually at private addresses, which AQUIFER_EGRESS may forbid to jobs.
-	peers, err := egress.New(egress.Config{Dial: w.deps.Dial, LookupIP: w.followIP})
+	peers, err := w.newInternalClient()
 	if err != nil {
 		return err
 	}
@@ -210,7 +209,7 @@ func (w *reportWiring) valkeyServers() (servers []fleet.Valkey) {
 		urls = slices.Compact(append(urls, w.cfg.Cluster.ValkeyURL))
 	}
 	for _, address := range urls {
-		s := fleet.Valkey{Target: w.cfg.Valkey.target(address)}
+		s := fleet.Valkey{Target: w.valkeyTarget(address)}
 		if w.storage.replicator != nil && address == w.cfg.Valkey.URL {
 			s.Replication = w.storage.replicator.Status().State
 		}

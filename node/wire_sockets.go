@@ -76,7 +76,7 @@ func (w *socketWiring) build(context.Context) error {
 		return err
 	}
 	cfg := websocket.Config{
-		Store: transcripts, Dial: sockets.GuardedDial(w.transport.egress), Admit: s.Admit,
+		Store: transcripts, Dial: sockets.GuardedDial(w.transport.egress), Authorities: w.authorities.system, Admit: s.Admit,
 		AllowHost:       w.cfg.jobRules().AllowsHost,
 		DefaultUpstream: c.DefaultUpstream, AllowedOrigins: c.AllowedOrigins, AllowUnrecorded: c.AllowUnrecorded,
 		MaxClients:   max(c.MaxClientConnections, min(w.portSockets(), maxDefaultSessions)),
@@ -135,7 +135,7 @@ func (w *socketWiring) addTranscriptStore(s *sockets.Store) (transcript.Store, e
 		return s.Disk, nil
 	}
 	conn, err := link.New(link.Config{
-		Target: w.cfg.Valkey.target(w.cfg.Valkey.URL), Timeout: transcriptTimeout, Logger: w.deps.Logger,
+		Target: w.valkeyTarget(w.cfg.Valkey.URL), Timeout: transcriptTimeout, Logger: w.deps.Logger,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("AQUIFER_VALKEY_URL: %w", err)

@@ -119,7 +119,7 @@ func (w *storageWiring) addReplication() (err error) {
 		c.Group += "/" + region
 	}
 	w.replicator, err = replication.New(replication.Config{
-		Local: local, Target: w.cfg.Valkey.target(w.cfg.Valkey.URL), Group: c.Group, NodeID: w.cfg.memberID(), Keys: c.Keys,
+		Local: local, Target: w.valkeyTarget(w.cfg.Valkey.URL), Group: c.Group, NodeID: w.cfg.memberID(), Keys: c.Keys,
 		Cluster: w.cfg.Cluster.describe(), Address: w.cfg.Cluster.self().Address, Region: region,
 		WaitReplicas: c.WaitReplicas, Takeover: seconds(c.TakeoverSeconds), FailedTTL: w.cfg.FailedTTL(),
 		Backlog: w.backlog, Logger: w.deps.Logger, Registerer: w.deps.Registry,
@@ -161,7 +161,7 @@ func (w *storageWiring) addSharedIdempotency(ctx context.Context) error {
 	}
 	c := w.cfg.Remote
 	w.shared, err = idempotency.New(results.Config{
-		Target: w.cfg.Valkey.target(w.cfg.Valkey.URL), Node: w.cfg.nodeTag(), Instance: strconv.FormatUint(identity, 16),
+		Target: w.valkeyTarget(w.cfg.Valkey.URL), Node: w.cfg.nodeTag(), Instance: strconv.FormatUint(identity, 16),
 		Timeout: c.Timeout(), TTL: c.TTL(), Claims: w.cfg.claimsKeys(), Clustered: w.cfg.Cluster.Enabled, Prefix: c.IdempotencyPrefix,
 		Results: c.ResultEnabled, ResultPrefix: c.ResultPrefix, MaxBytes: c.ResultMaxBytes, AddRoundTrips: !w.cfg.hasClaimTimeout(),
 		Logger: w.deps.Logger, Registerer: w.deps.Registry,

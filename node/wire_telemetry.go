@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
@@ -155,7 +154,7 @@ func (w *telemetryWiring) addTracing(context.Context) error {
 		return nil
 	}
 	// A collector is usually at a private address, which AQUIFER_EGRESS may forbid to jobs.
-	collector, err := egress.New(egress.Config{Dial: w.deps.Dial, LookupIP: w.followIP, Allow: w.cfg.EgressAllow})
+	collector, err := w.newInternalClient(w.cfg.EgressAllow...)
 	if err != nil {
 		return err
 	}

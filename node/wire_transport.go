@@ -60,7 +60,7 @@ func (w *transportWiring) build(context.Context) (err error) {
 	cfg := egress.Config{
 		Public: w.cfg.Egress == "public", Allow: w.cfg.EgressAllow, Dial: w.deps.Dial, LookupIP: w.followIP, Proxy: w.cfg.OutboundProxy.selector(),
 		FollowRedirects: w.cfg.FollowRedirects, Secret: job.Secret, HopAllowed: w.cfg.jobRules().AllowsHost,
-		Context: w.deliveries, MaxIdleConns: w.idleConns(), Registerer: w.deps.Registry,
+		Context: w.deliveries, MaxIdleConns: w.idleConns(), Authorities: w.authorities.system, Registerer: w.deps.Registry,
 	}
 	if w.cfg.handsOff() {
 		w.reach = reach.NewMonitor()

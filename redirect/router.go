@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/cafile"
 	"github.com/aquifer-fleet/aquifer/redirect/internal/tour"
 )
 
@@ -37,6 +38,8 @@ type Config struct {
 	Seal cluster.Seal
 	// Dial opens the connections to other regions. Nil uses a net.Dialer.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Authorities, if not nil, replaces the system's root certificates for each new connection. Only a node can set it.
+	Authorities *cafile.File
 	// WrapTransport wraps the transport of the requests to other regions, for example to trace them. It may be nil.
 	WrapTransport func(http.RoundTripper) http.RoundTripper
 	// Changed is called when the result of Nodes may have changed. It must not block, and may be nil.

@@ -123,6 +123,7 @@ func (s *Server) dialPeer(r *http.Request, q request, peer *Peer, heldOnly bool)
 	header, query, timeout := forwardedHeader(r.Header), r.URL.RawQuery, s.cfg.HandshakeTimeout
 	header.Set(protocol.HeaderUpstreamURL, q.upstream.String())
 	dialer := socket.Dialer{Options: s.shared.Dialer.Options, DialContext: s.cfg.Cluster.Dial, Prepare: peer.Sign, Subprotocols: q.subprotocols}
+	dialer.Authorities = s.cfg.Authorities
 	if q.raw {
 		header.Set(protocol.HeaderUpstreamProtocol, protocol.UpstreamRaw)
 		dialer.MaxMessageBytes *= rawExpansion

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/cafile"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -35,6 +36,8 @@ type Config struct {
 	SessionContext func(ctx context.Context, sessionID string) context.Context
 	// TLS configures the connections to wss:// backends. Nil trusts the system's roots.
 	TLS *tls.Config
+	// Authorities, if not nil, replaces the system's roots for each new connection to a backend or a peer. Only a node can set it.
+	Authorities *cafile.File
 	// AllowHost reports whether a backend's host name is allowed. Nil allows all.
 	AllowHost func(host string) bool
 	// Admit returns nil if the process has room for another socket. Nil admits all.

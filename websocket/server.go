@@ -93,7 +93,7 @@ func New(cfg Config) *Server {
 		Live:             gate.New(minLiveCalls, cfg.StoreTimeout),
 		Replays:          gate.New(minReplays, cfg.StoreTimeout),
 		Closings:         gate.New(minClosings, cfg.StoreTimeout),
-		Dialer:           socket.Dialer{Options: upstream, DialContext: cfg.Dial, TLS: cfg.TLS},
+		Dialer:           socket.Dialer{Options: upstream, DialContext: cfg.Dial, TLS: cfg.TLS, Authorities: cfg.Authorities},
 		SessionContext:   cfg.SessionContext,
 		Blocked:          func(err error) bool { return errors.Is(err, ErrBlocked) },
 		HandshakeTimeout: cfg.HandshakeTimeout, StoreTimeout: cfg.StoreTimeout, ReconnectMax: cfg.ReconnectMax, ReadBatch: cfg.ReadBatch,

@@ -110,9 +110,10 @@ func (*reloadCommand) examples() string {
   aquifer reload --fleet
   aquifer reload --server http://node-b:8080
 
-The node reads its YAML file, its TLS certificate and its token files again, as on SIGHUP. If a file is
-invalid, the node keeps that file's previous contents, and the command lists the problems and exits
-with 2. Without --force, that includes a YAML file that leaves a working route without a working backend.
+The node reads its YAML file, its TLS certificate, its certificate authorities and its token files
+again, as on SIGHUP. If a file is invalid, the node keeps that file's previous contents, and the command
+lists the problems and exits with 2. Without --force, that includes a YAML file that leaves a working
+route without a working backend.
 The command needs an admin token if the node has tokens.
 
 Only the node at --server reloads. With --fleet, every node of every region reads its own files, so copy

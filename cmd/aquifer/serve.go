@@ -91,7 +91,7 @@ func (p *process) limitHeap(limit int64) {
 	}
 }
 
-// reload makes the node read its YAML file, its certificate and its token files again.
+// reload makes the node read its YAML file, its TLS files and its token files again.
 func reload(n *node.Node, logger *slog.Logger) {
 	if err := n.Reload(); err != nil {
 		logger.Error("reload failed; keeping the previous contents of each invalid file", "error", err)
@@ -136,7 +136,8 @@ them. Often used:
 The first SIGINT or SIGTERM starts a graceful shutdown: the node rejects new jobs, finishes running and
 due work, and leaves the rest on disk for the next start. A second signal exits immediately. No job is
 lost, but requests in flight are sent again. aquifer reload or SIGHUP reloads the YAML file, the TLS
-certificate and the token files. If a file is invalid, the node keeps its previous contents.
+certificate, the certificate authorities and the token files. If a file is invalid, the node keeps its
+previous contents.
 
 Try next: aquifer status, or the console at http://localhost:8080
 `

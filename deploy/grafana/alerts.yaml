@@ -58,7 +58,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} could not reload its {{ $labels.source }}."
-          description: The node uses the previous contents, and would not start with the current files. The log names the problem.
+          description: The node uses the previous contents, and a restart would lose them or fail. The log names the problem.
       - alert: AquiferConfigurationDiffers
         expr: aquifer_cluster_differing_members > 0
         for: 10m

@@ -9,14 +9,14 @@ import (
 // Reloaded is the result of Client.Reload.
 type Reloaded struct {
 	Node string `json:"node"`
-	// Sources lists what the node has read: certificate, tokens and config, which is the YAML file.
+	// Sources lists what the node has read: certificate, authorities, tokens and config, which is the YAML file.
 	Sources  []string `json:"sources"`
 	Warnings []string `json:"warnings,omitempty"`
 }
 
 func (r *Reloaded) valid() bool { return len(r.Sources) > 0 }
 
-// Reload makes the node, and no other node of its cluster, read its YAML file, its TLS certificate and its token files again. The
+// Reload makes the node, and no other node of its cluster, read its YAML file, its TLS files and its token files again. The
 // error is of kind fault.Mismatch if the node has no file, or one is invalid or leaves a working route without a working backend.
 func (c *Client) Reload(ctx context.Context) (Reloaded, error) {
 	return fetch[Reloaded](ctx, c, request{method: http.MethodPost, path: "/reload"})

@@ -34,6 +34,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/cafile"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 )
 
@@ -60,6 +61,8 @@ type Config struct {
 	LookupIP func(ctx context.Context, host string) ([]netip.Addr, error)
 	// TLS configures TLS connections. If nil, the system's root certificates are used.
 	TLS *tls.Config
+	// Authorities, if not nil, replaces the system's root certificates for each new connection.
+	Authorities *cafile.File
 	// DialTimeout limits the time to connect, including the DNS lookup. It applies again to the TLS handshake. 0 means 10 s.
 	DialTimeout time.Duration
 	// ResponseHeaderBytes limits the size of a response header. 0 means 64 KiB.
@@ -133,7 +136,8 @@ func New(cfg Config) (*Client, error) {
 		cfg := cfg
 		cfg.TLS = server.applyTo(cfg.TLS)
 		of.pool = newConnPool(cfg, c.dialer)
-		of.transports = newTransportSelector(func() *http.Transport { return newTransport(cfg, c.dialer, c.resets) }, m)
+		build := func() *http.Transport { return newTransport(cfg, c.dialer, c.resets) }
+		of.transports = newTransportSelector(build, cfg.Authorities, m)
 	}
 	newPools(c, nil)
 	c.pinned = &pinnedClients{newPools: newPools, clients: make(map[pin]*pinnedClient)}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/cafile"
 )
 
 // connPool is the connection pool for HTTP/1.1. It reuses the most recently used connection first, so that surplus
@@ -18,6 +20,7 @@ import (
 type connPool struct {
 	dialer         *dialer
 	tls            *tls.Config
+	authorities    *cafile.File
 	maxHeaderBytes int64     // size limit of a response header
 	maxIdle        int       // limit on idle connections across all hosts
 	readers        sync.Pool // of *bufio.Reader, so that idle connections hold no buffer
@@ -54,7 +57,7 @@ const sweepInterval = 15 * time.Second
 func newConnPool(cfg Config, d *dialer) *connPool {
 	return &connPool{
 		dialer: d, tls: poolTLSConfig(cfg.TLS), maxHeaderBytes: cfg.ResponseHeaderBytes, maxIdle: cfg.MaxIdleConns,
-		hosts:   make(map[endpoint]*hostConns),
+		hosts: make(map[endpoint]*hostConns), authorities: cfg.Authorities,
 		readers: sync.Pool{New: func() any { return bufio.NewReaderSize(nil, readBufferBytes) }},
 	}
 }

@@ -2,6 +2,7 @@ package egress
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -35,6 +36,7 @@ func (p *connPool) dialTLS(ctx context.Context, to endpoint) (*conn, *tls.Conn, 
 		return nil, nil, err
 	}
 	cfg := p.tls.Clone()
+	cfg.RootCAs = cmp.Or(cfg.RootCAs, p.authorities.Pool())
 	if cfg.ServerName == "" {
 		cfg.ServerName, _, _ = net.SplitHostPort(to.address) // the dial has validated the address
 	}

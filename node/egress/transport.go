@@ -54,6 +54,7 @@ func newTransport(cfg Config, d *dialer, resets *atomic.Int64) *http.Transport {
 		ReadBufferSize:         readBufferBytes,
 		HTTP2:                  &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout},
 	}
+	t.TLSClientConfig.RootCAs = cmp.Or(t.TLSClientConfig.RootCAs, cfg.Authorities.Pool())
 	enableHTTP2(t, resets)
 	return t
 }

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -10,12 +11,15 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/cafile"
 )
 
 // tlsDialer opens the TLS connections of a Link.
 type tlsDialer struct {
 	// addresses are those of the URL.
-	addresses []string
+	addresses   []string
+	authorities *cafile.File
 	// failure is the last failed dial, or nil. The client retries a failed dial until its caller times out.
 	failure atomic.Pointer[dialFailure]
 }
@@ -28,10 +32,11 @@ type dialFailure struct {
 // dial connects to a server whose certificate is valid for address or for a host in the URL. Valkey Cluster and Sentinel announce
 // their servers by IP address, which a certificate seldom lists.
 func (d *tlsDialer) dial(ctx context.Context, address string, dialer *net.Dialer, config *tls.Config) (net.Conn, error) {
+	config = config.Clone()
+	config.RootCAs = cmp.Or(d.authorities.Pool(), config.RootCAs)
 	conn, err := (&tls.Dialer{NetDialer: dialer, Config: config}).DialContext(ctx, "tcp", address)
 	if wrong, ok := errors.AsType[x509.HostnameError](err); ok {
 		if i := slices.IndexFunc(d.addresses, func(a string) bool { return wrong.Certificate.VerifyHostname(hostOf(a)) == nil }); i >= 0 {
-			config = config.Clone()
 			config.ServerName = hostOf(d.addresses[i])
 			conn, err = (&tls.Dialer{NetDialer: dialer, Config: config}).DialContext(ctx, "tcp", address)
 		}

@@ -74,6 +74,7 @@ func New(c Config) (*Link, error) {
 		l.names.lookup, l.names.interval = net.DefaultResolver.LookupIP, lookupInterval
 	}
 	if o.TLSConfig != nil {
+		l.dialer.authorities = c.Authorities
 		l.dialer.addresses, l.open = slices.Clone(o.InitAddress), l.dialer.dial
 	}
 	return l, nil

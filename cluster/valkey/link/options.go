@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/valkey-io/valkey-go"
+
+	"github.com/aquifer-fleet/aquifer/internal/cafile"
 )
 
 const (
@@ -36,6 +38,8 @@ type Target struct {
 	URL string
 	// CAFile is a PEM file of certificates to trust instead of the system roots. It is optional.
 	CAFile string
+	// Authorities, once loaded, replaces CAFile or the system roots for each new connection. Only a node can set it.
+	Authorities *cafile.File
 }
 
 // Check returns an error if rawURL is not a valid Valkey URL. The error contains no secrets.
@@ -58,6 +62,9 @@ func (t Target) options() (valkey.ClientOption, error) {
 	}
 	if o.TLSConfig == nil {
 		return o, errors.New("a CA file needs a Valkey URL that begins with rediss:// or valkeys://")
+	}
+	if t.Authorities.Pool() != nil { // it stays in effect while the file is invalid
+		return o, nil
 	}
 	pem, err := os.ReadFile(t.CAFile)
 	if err != nil {

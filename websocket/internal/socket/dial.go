@@ -15,6 +15,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/aquifer-fleet/aquifer/internal/cafile"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
@@ -37,6 +38,8 @@ type Dialer struct {
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
 	// TLS configures wss connections; nil trusts the system's roots.
 	TLS *tls.Config
+	// Authorities, if not nil, replaces the system's roots.
+	Authorities *cafile.File
 	// Prepare, if not nil, may change the header of the final request.
 	Prepare func(*http.Request)
 	// Subprotocols are offered besides aqueduct.v1, which the server must select.
@@ -97,6 +100,7 @@ func (h *handshake) RoundTrip(r *http.Request) (*http.Response, error) {
 	if secure {
 		config := cmp.Or(h.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
 		config.ServerName = host
+		config.RootCAs = cmp.Or(config.RootCAs, h.Authorities.Pool())
 		conn = tls.Client(raw, config)
 	}
 	stop := context.AfterFunc(r.Context(), func() { _ = raw.Close() })

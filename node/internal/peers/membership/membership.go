@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/cafile"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
@@ -77,6 +78,7 @@ type Config struct {
 	// Dial and MaxIdleConns configure the connections to peers.
 	Dial         func(ctx context.Context, network, address string) (net.Conn, error)
 	LookupIP     func(ctx context.Context, host string) ([]netip.Addr, error) // that of egress.Config
+	Authorities  *cafile.File                                                 // likewise
 	MaxIdleConns int
 	Logger       *slog.Logger
 	Registerer   prometheus.Registerer
@@ -108,7 +110,9 @@ func New(cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	// Peers get their own client, because they are usually at private addresses, which AQUIFER_EGRESS may forbid to jobs.
-	c.peers, err = egress.New(egress.Config{Dial: cfg.Dial, LookupIP: cfg.LookupIP, DialTimeout: dialTimeout, MaxIdleConns: cfg.MaxIdleConns})
+	c.peers, err = egress.New(egress.Config{
+		Dial: cfg.Dial, LookupIP: cfg.LookupIP, Authorities: cfg.Authorities, DialTimeout: dialTimeout, MaxIdleConns: cfg.MaxIdleConns,
+	})
 	if err != nil {
 		return nil, err
 	}

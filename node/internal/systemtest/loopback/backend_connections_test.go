@@ -22,6 +22,12 @@ func runWithRoutes(t *testing.T, routes map[string]node.Route) *node.Node {
 	t.Helper()
 	cfg := mustConfig(t, "AQUIFER_LISTEN=127.0.0.1:0", "AQUIFER_SHUTDOWN_QUIESCE_MS=0")
 	cfg.Routes = routes
+	return runConfig(t, cfg)
+}
+
+// runConfig runs a node until the test ends.
+func runConfig(t *testing.T, cfg node.Config) *node.Node {
+	t.Helper()
 	n, err := node.New(cfg, node.Deps{FS: vfs.NewMem()})
 	if err != nil {
 		t.Fatal(err)

@@ -4,7 +4,7 @@ paths:
     post:
       operationId: reload
       tags: [node]
-      summary: Reload this node's YAML file, TLS certificate and token files
+      summary: Reload this node's YAML file, TLS certificate, certificate authorities and token files
       description: Like `SIGHUP`, but a rejected file is not checked again. The other nodes of a cluster do not reload.
       security: [{bearerToken: [admin]}, {headerToken: [admin]}]
       parameters:
@@ -59,7 +59,7 @@ components:
         sources:
           type: array
           description: What the node has read. `config` is the YAML file.
-          items: {type: string, enum: [certificate, tokens, config]}
+          items: {type: string, enum: [certificate, authorities, tokens, config]}
         warnings:
           type: array
           description: Likely mistakes in the files.

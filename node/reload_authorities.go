@@ -1,0 +1,62 @@
+package node
+
+import (
+	"cmp"
+	"path/filepath"
+	"runtime"
+
+	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/cafile"
+	"github.com/aquifer-fleet/aquifer/node/internal/settings"
+)
+
+// authorities holds the node's files of certificate authorities. Each is nil unless its variable is set.
+type authorities struct{ system, valkey *cafile.File }
+
+func newAuthorities(c *Config) (a authorities) {
+	if c.sslCertFile != "" && runtime.GOOS == "linux" { // other systems ignore the variable, or have other directories
+		dirs := cmp.Or(c.sslCertDir, "/etc/ssl/certs:/etc/pki/tls/certs") // as in crypto/x509
+		a.system = &cafile.File{Path: c.sslCertFile, Dirs: filepath.SplitList(dirs)}
+	}
+	if c.Valkey.CAFile != "" {
+		a.valkey = &cafile.File{Path: c.Valkey.CAFile}
+	}
+	return a
+}
+
+func (a authorities) configured() bool { return a != authorities{} }
+
+// valkeyTarget returns the Valkey at url, with the authorities that its connections trust.
+func (e *env) valkeyTarget(url string) link.Target {
+	target := e.cfg.Valkey.target(url)
+	target.Authorities = cmp.Or(e.authorities.valkey, e.authorities.system)
+	return target
+}
+
+// loadAuthorities reads the authorities for new connections. An invalid file keeps its previous ones. The caller holds l.mu.
+func (l *reloader) loadAuthorities() error {
+	var r settings.Report
+	load := func(setting string, file *cafile.File) {
+		if file == nil {
+			return
+		}
+		changed, err := file.Load()
+		r.AddError(setting, err)
+		if changed {
+			l.deps.Logger.Info("loaded the certificate authorities", "file", file.Path)
+		}
+	}
+	load("SSL_CERT_FILE", l.authorities.system)
+	load("AQUIFER_VALKEY_CA_FILE", l.authorities.valkey)
+	return errorOf(r)
+}
+
+// loadFirstAuthorities reads the authorities at the start. An invalid file does not stop the node, because other programs tolerate
+// a stale SSL_CERT_FILE too. Connections then trust what Go or package link can read of it.
+func (l *reloader) loadFirstAuthorities() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.loadAuthorities(); err != nil {
+		l.deps.Logger.Warn("a file of certificate authorities is invalid", "error", err)
+	}
+}
