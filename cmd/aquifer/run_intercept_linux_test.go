@@ -16,6 +16,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/aquifer-fleet/aquifer/internal/cafile/catest"
 )
 
 // newTLSProvider starts a provider that OPENAI_BASE_URL names. It responds with what a signature covers, and with a link to itself.
@@ -194,4 +196,13 @@ func TestRunTrustsTheRootsOfAnyClient(t *testing.T) {
 		c.end()
 		w.awaitNoNode()
 	}
+}
+
+func TestRunToleratesADamagedRoot(t *testing.T) {
+	w := newRunWorld(t)
+	w.trust(w.newTLSProvider())
+	damaged := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("damaged")})
+	w.env = append(w.env, "NODE_EXTRA_CA_CERTS="+catest.File(t, string(damaged)))
+	c := w.start("--max-wait", "1")
+	c.expect("POST", "/a", "200")
 }
