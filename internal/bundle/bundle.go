@@ -17,7 +17,7 @@ const Path = "/internal/bundle"
 const (
 	// maxBodyBytes keeps a full bundle within the 1 MiB that every member accepts from a peer.
 	maxBodyBytes = 8 << 10
-	// smallResponseBytes is the size up to which a response to a GET always travels in its bundle.
+	// smallResponseBytes is the size up to which a response to a GET does not count toward maxResponseBytes.
 	smallResponseBytes = 8 << 10
 	// maxResponseBytes limits the sum of a bundle's larger responses to GETs. The member holds them in memory, and later responses
 	// wait behind them. The sender fetches those that do not fit alone.

@@ -262,6 +262,14 @@ func TestLargeResponsesOfABundleAreBoundedTogether(t *testing.T) {
 	}
 }
 
+func TestFewLargeResponsesAreProducedTwice(t *testing.T) {
+	withPeer(t, func(t *testing.T, p *peer) {
+		if repeated := p.pollAll(t, 60_000); repeated > burstSize/2 {
+			t.Errorf("%d were served twice, in %d bundles", repeated, p.bundles.Load())
+		}
+	})
+}
+
 func TestSmallResponsesAreServedOnce(t *testing.T) {
 	withPeer(t, func(t *testing.T, p *peer) {
 		if repeated := p.pollAll(t, smallResponseBytes); repeated != 0 || p.bundles.Load() == 0 {

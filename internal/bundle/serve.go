@@ -123,6 +123,11 @@ func (w *response) serve(h http.Handler, r *http.Request, log *slog.Logger) {
 			w.status = statusAborted
 		}
 	}()
+	// After several large responses this one is likely large too, and the member would produce it twice.
+	if w.largeBytes != nil && w.largeBytes.Load() > 2*maxResponseBytes {
+		w.tooLarge = true
+		return
+	}
 	h.ServeHTTP(w, r)
 }
 
