@@ -230,7 +230,7 @@ func (r *reader) shell(script string) (string, error) {
 	}
 	cmd := exec.CommandContext(r.t.Context(), "sh", "-ec", prelude+r.here(script))
 	cmd.Dir = r.t.TempDir()
-	cmd.Env = append(append(cmd.Environ(), "AQUIFER_SERVER="+r.url, "ROOT="+root), r.env...)
+	cmd.Env = append(append(cmd.Environ(), "AQUIFER_SERVER="+r.url, "ROOT="+root, "SSL_CERT_FILE="), r.env...)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	// Cancelling kills the shell's whole process group.

@@ -34,6 +34,7 @@ func launch(t *testing.T, env ...string) *child {
 	t.Helper()
 	return start(t, (*exec.Cmd).StderrPipe, append([]string{
 		"AQUIFER_LISTEN=127.0.0.1:0", "AQUIFER_LOG=json", "AQUIFER_SHUTDOWN_QUIESCE_MS=0",
+		"SSL_CERT_FILE=", // the machine's would be a file to reload
 	}, env...), "serve")
 }
 
