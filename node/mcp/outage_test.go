@@ -51,5 +51,14 @@ func TestWaitReportsAJobThatItsTargetsEntryKeepsRetrying(t *testing.T) {
 		if r := a.call("aquifer_wait_job", wait); r.Status != "completed" || r.TargetDown != "" {
 			t.Errorf("the next wait returned %+v", r)
 		}
+		target.Answer(func(r nodetest.Request) nodetest.Reply {
+			if r.Header.Get("X-Aqueduct-Attempt") == "1" {
+				return nodetest.Status(429).With("Retry-After", "1")
+			}
+			return nodetest.Status(200).Late(20 * time.Second)
+		})
+		if r := a.call("aquifer_wait_job", args{"job_id": a.enqueue("limited", target.URL("/"), nil)}); r.Status != "completed" {
+			t.Errorf("the wait for a job that runs after a 429 returned %+v", r)
+		}
 	})
 }

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
@@ -10,39 +11,64 @@ import (
 // Delivery returns the rules that are now in effect at the permit's target.
 func (t *Turn) Delivery() delivery.Rules { return *t.place.tenantQueue.target.delivery.Load() }
 
-// Loaded must be called when the Runner has read the job. A tenant's queue mixes jobs and calls, and only now can a call be
-// exempted from max_concurrent_per_tenant.
+// max_concurrent_per_tenant limits a tenant's flow, whose queues may also hold calls. The limit is raised for each call that runs. It is
+// lifted while a call waits in memory, and promoteExempt then keeps the jobs from using that.
+
+// exempts reports whether the target has a limit for tenants that does not apply to j.
+func (t *target) exempts(j *job.Job) bool {
+	return t.delivery.Load().MaxConcurrentPerTenant > 0 && !delivery.Covers(j)
+}
+
+// Loaded must be called when the Runner has read the job, because the queue may not have seen it.
 func (t *Turn) Loaded(j *job.Job) {
-	if t.Delivery().MaxConcurrentPerTenant == 0 || t.place.direct || delivery.Covers(j) {
+	l := t.place.tenantQueue
+	if t.place.direct || !l.target.exempts(j) {
 		return
 	}
-	l := t.place.tenantQueue
 	l.target.mu.Lock()
 	defer l.target.mu.Unlock()
-	now := time.Now()
 	t.exempt = true
-	l.countExempt(+1, now)
-	l.target.schedule(now)
+	l.countExempt(+1, 0)
+	l.target.schedule(time.Now())
 }
 
-// countExempt changes the number of the flow's attempts in flight that max_concurrent_per_tenant does not count.
-func (l *tenantQueue) countExempt(n int32, now time.Time) {
+// countExempt adds to the numbers of exempt calls in l's flow.
+func (l *tenantQueue) countExempt(running, waiting int32) {
 	first := l.flow().Lane
-	first.exempt += n
-	first.limitFlow(now)
+	first.exemptRunning += running
+	first.exemptWaiting += waiting
+	first.limitFlow(time.Now())
 }
 
-// limitFlow applies max_concurrent_per_tenant to the flow of which l is the first queue. Other branches than the main one hold only
-// calls and batch lines.
-func (l *tenantQueue) limitFlow(now time.Time) {
+// flowLimit returns the limit of the flow whose first queue is l, or 0. Other branches than the main one hold only calls and batch lines.
+func (l *tenantQueue) flowLimit() int {
 	limit := l.target.delivery.Load().MaxConcurrentPerTenant
-	if l.shared() || l.tenant.Name().Branch != 0 {
-		return
+	if limit == 0 || l.shared() || l.tenant.Name().Branch != 0 {
+		return 0
 	}
-	if limit > 0 {
-		limit += int(l.exempt)
+	return limit + int(l.exemptRunning)
+}
+
+func (l *tenantQueue) limitFlow(now time.Time) {
+	limit := l.flowLimit()
+	if l.exemptWaiting > 0 {
+		limit = 0
 	}
 	l.target.pace.LimitFlow(&l.ownFlow, limit, now)
+}
+
+// promoteExempt returns the queue whose exempt call starts next, if the flow whose first queue is l has no room for a job.
+func (l *tenantQueue) promoteExempt() *tenantQueue {
+	if l.exemptWaiting == 0 || l.flowLimit() == 0 || l.ownFlow.InFlight() < l.flowLimit() {
+		return nil
+	}
+	for s := range l.branch {
+		if at := slices.IndexFunc(s.window, func(p *Place) bool { return p.exempt }); at >= 0 && !s.stopped() {
+			s.promoted = s.window[at]
+			return s
+		}
+	}
+	return nil
 }
 
 // reloadDelivery reads the target's rules.

@@ -71,7 +71,7 @@ func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorCl
 	if attempt.Failure == hold.Inconclusive || !t.isPatient(s) {
 		return time.Time{}, false
 	}
-	if attempt.Failure == hold.GaveUp && s.Job.Request.Route != "" { // a few long prompts are no outage
+	if attempt.Failure == hold.GaveUp && s.Job.Request.Route != "" && !sig.RetryAfter.OK { // a few long prompts are no outage
 		attempt.Failure = hold.Ran
 	}
 	w := t.work(s)
@@ -94,16 +94,20 @@ func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorCl
 }
 
 // ReportOwnFailure records, before Release, that the job rejects its response. Such a response neither starts nor ends an outage.
-func (t *Turn) ReportOwnFailure() { t.ownFailure = true }
+func (t *Turn) ReportOwnFailure(s *job.Snapshot) {
+	target, endless := t.place.tenantQueue.target, t.Delivery().Apply(*s).Job.Request.MaxRetries < 0
+	target.mu.Lock()
+	defer target.mu.Unlock()
+	t.ownFailure = true
+	target.outage.Dismiss(t.Entry.ID, t.path, endless)
+}
 
 // noteResponse ends the outage if any attempt, even a waiting client's, has got the server's own response.
 func (t *target) noteResponse(turn *Turn, s *pace.Signal, now time.Time) {
 	o, started := &t.outage, cmp.Or(turn.slot.Started(), now)
 	responded := s.Status != 0 && failureOf(s, "", 0) == hold.Inconclusive
 	provesUp := s.Status < http.StatusBadRequest || o.AcceptsError(turn.Entry.ID)
-	if turn.ownFailure {
-		o.Dismiss(turn.Entry.ID)
-	} else if responded && provesUp && o.Respond(turn.Entry.ID, turn.path, started, now) {
+	if responded && provesUp && !turn.ownFailure && o.Respond(turn.Entry.ID, turn.path, started, now) {
 		t.outageChanged(now)
 	}
 	if responded || s.MaxBacklog.Given() {

@@ -53,8 +53,11 @@ func failureOf(s *pace.Signal, class job.ErrorClass, took time.Duration) hold.Fa
 		return hold.Inconclusive
 	}
 	f := hold.OfStatus(s.Status, took)
-	if f != hold.Inconclusive && s.Throttled {
+	switch {
+	case s.Throttled && f != hold.Inconclusive:
 		return hold.Rejected
+	case !s.Throttled && s.Failed && s.RetryAfter.OK && f != hold.NoServer: // bad jobs are seldom asked to come back, so few suffice
+		return hold.GaveUp
 	}
 	return f
 }

@@ -114,7 +114,7 @@ func (t *target) markReleased(turn *Turn, now time.Time) {
 		t.outageChanged(now)
 	}
 	if turn.exempt {
-		turn.place.tenantQueue.countExempt(-1, now)
+		turn.place.tenantQueue.countExempt(-1, 0)
 	}
 	if turn.abandoned {
 		t.pace.CountAbandoned(turn.slot, -1, now)

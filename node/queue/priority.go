@@ -23,6 +23,9 @@ func (t *target) choose(l *tenantQueue, now time.Time) *tenantQueue {
 	for s := range l.siblings {
 		s.reorder(now)
 	}
+	if s := l.promoteExempt(); s != nil {
+		return s
+	}
 	own := l.firstInBranch()
 	if own == nil || own.stopped() {
 		return nil

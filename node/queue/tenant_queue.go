@@ -33,7 +33,9 @@ type tenantQueue struct {
 	retries int32 // jobs in the window with Place.retry
 
 	heldForOutage int32 // jobs in target.outage
-	exempt        int32 // see countExempt
+
+	// The calls of the whole flow that are exempt from max_concurrent_per_tenant. Only its first queue counts them.
+	exemptRunning, exemptWaiting int32
 
 	holdsCalls  bool // a client waits for each job, so the window has no limit
 	more        bool // entries above high may exist only on disk
@@ -79,6 +81,9 @@ func (l *tenantQueue) insert(p *Place) {
 	if p.retry {
 		l.retries++
 	}
+	if p.exempt {
+		l.countExempt(0, +1)
+	}
 }
 
 // remove takes a job out of the window.
@@ -87,6 +92,9 @@ func (l *tenantQueue) remove(p *Place) {
 	l.window = slices.Delete(l.window, at, at+1)
 	if p.retry {
 		l.retries--
+	}
+	if p.exempt {
+		l.countExempt(0, -1)
 	}
 	if l.promoted == p {
 		l.promoted = nil

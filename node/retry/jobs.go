@@ -46,13 +46,18 @@ func (p Policy) Next(
 		failures = s.State.Uncharged
 		p.BackoffMax = min(p.BackoffMax, throttledBackoffMax)
 	}
-	return next, p.Delay(failures, hint, jitter), s.State.Tried < s.Job.AttemptsAllowed(next)
+	wait = p.Delay(failures, hint, jitter)
+	if !throttled { // nothing else slows the job down, so a short Retry-After must not replace its back-off
+		wait = max(wait, pace.Backoff(failures, p.BackoffMax, jitter))
+	}
+	return next, wait, s.State.Tried < s.Job.AttemptsAllowed(next)
 }
 
-// serverFailures counts the recorded attempts that a server or its proxy has failed without asking for a wait, free ones included.
+// serverFailures counts the recorded attempts that a server or its proxy has failed, free ones included.
 func serverFailures(s job.State) (n int) {
 	for _, a := range s.Attempts {
-		if a.Status >= http.StatusInternalServerError && !a.Asked || a.Error == job.ConnClosed || a.Error == job.ConnReset {
+		throttled := a.Status == http.StatusServiceUnavailable && a.Asked
+		if a.Status >= http.StatusInternalServerError && !throttled || a.Error == job.ConnClosed || a.Error == job.ConnReset {
 			n++
 		}
 	}

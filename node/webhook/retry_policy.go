@@ -74,7 +74,12 @@ func (p Policy) next(s job.Snapshot, r Reply, now time.Time, jitter float64) (jo
 	signal.RetryAfter = signal.RetryAfter.UpTo(p.RetryAfterMax)
 	signal.Repeated = s.Webhook.Attempts > 0
 	delays := retry.Policy{BackoffMax: p.BackoffMax, RetryAfterMax: p.RetryAfterMax}
-	due := now.Add(delays.Delay(s.Webhook.Attempts-s.Webhook.Uncharged, signal.RetryAfter, jitter))
+	failures := s.Webhook.Attempts - s.Webhook.Uncharged
+	wait := delays.Delay(failures, signal.RetryAfter, jitter)
+	if !signal.Throttled { // as for a job
+		wait = max(wait, pace.Backoff(failures, p.BackoffMax, jitter))
+	}
+	due := now.Add(wait)
 	w := s.Webhook
 	w.Attempts++
 	w.LastStatus, w.LastError, w.LastLocation = r.Status, "", locationOf(r)

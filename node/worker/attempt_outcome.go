@@ -33,11 +33,11 @@ type decision struct {
 	retryAt time.Time // when to retry
 	reason  string    // why the attempt failed; empty if it did not
 
-	now           time.Time // when the attempt ended
-	hasRetryAfter bool      // the target sent a Retry-After
-	private       bool      // the result keeps neither the headers nor the body of the response
-	cancelled     bool      // a cancellation ended the job
-	held          bool      // the retry is free under hold_while_down
+	now       time.Time       // when the attempt ended
+	hint      pace.RetryAfter // what the target asked for
+	private   bool            // the result keeps neither the headers nor the body of the response
+	cancelled bool            // a cancellation ended the job
+	held      bool            // the retry is free under hold_while_down
 }
 
 // schedule is retry.Policy.Next or retry.Policy.NextRelayed.
@@ -82,7 +82,7 @@ func (p Policy) retryOrFail(d decision, s job.Snapshot, out dispatch.Outcome, wa
 		d.reason = job.ReasonRetryWindow + ": " + d.reason
 		return p.failed(d, out)
 	}
-	d.attempt.RetryWaitMS, d.attempt.Asked = wait.Milliseconds(), d.hasRetryAfter
+	d.attempt.RetryWaitMS, d.attempt.Asked = wait.Milliseconds(), d.hint.OK && wait <= d.hint.Wait
 	return d
 }
 
@@ -94,7 +94,7 @@ func newDecision(s job.Snapshot, out dispatch.Outcome, hint pace.RetryAfter) dec
 			Number: s.State.Tried, StartedAt: out.StartedAt.UnixMilli(), DurationMS: out.Took.Milliseconds(),
 			Status: out.Status, Error: out.Class, MaybeExecuted: out.MaybeExecuted, RetryAfter: strings.Clone(hint.Raw),
 		},
-		hasRetryAfter: hint.OK, private: s.Job.Request.Call.IsAtPort(),
+		hint: hint, private: s.Job.Request.Call.IsAtPort(),
 	}
 }
 

@@ -173,6 +173,7 @@ func TestRetryDelay(t *testing.T) {
 		"retry after 0 is at once": {9, answer(503, "Retry-After", "0"), 0.9, 0},
 		"retry after, over the cap of the back-off": {1, answer(503, "Retry-After", "3000"), 0, 50 * time.Minute},
 		"retry after, over its own cap":             {1, answer(503, "Retry-After", "3601"), 0.9, time.Hour},
+		"retry after 0 without throttling":          {4, answer(500, "Retry-After", "0"), 0, 8 * time.Second},
 		"wraps a Duration":                          {1, answer(429, "Retry-After", "9223372037"), 0.9, time.Hour},
 		"the largest integer":                       {1, answer(429, "Retry-After", "9223372036854775807"), 0.9, time.Hour},
 		"no integer at all":                         {1, answer(429, "Retry-After", "99999999999999999999"), 0.9, time.Hour},
@@ -186,6 +187,7 @@ func TestRetryDelay(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
+			tt.out.Throttled = pace.ReadResponse(tt.out.Status, tt.out.Header, nil, time.Now()).Throttled
 			d := decide(tried(tt.tried, -1), tt.out, tt.jitter)
 			if d.end != nil || d.attempt.RetryWaitMS != tt.want.Milliseconds() {
 				t.Fatalf("got %+v, want a wait of %v", d, tt.want)

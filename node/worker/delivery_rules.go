@@ -25,5 +25,5 @@ func (w *Worker) failUnaccepted(run *jobRun) {
 	run.outcome.Unaccepted = true
 	run.outcome.NoRetry = failed.NoRetry
 	run.signal.RetryAfter = failed.RetryAfter.UpTo(w.Policy.RetryAfterMax)
-	run.turn.ReportOwnFailure()
+	run.turn.ReportOwnFailure(&run.Snapshot)
 }

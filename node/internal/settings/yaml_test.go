@@ -19,8 +19,9 @@ func TestEmptyFiles(t *testing.T) {
 	}
 }
 
+const onlyJobs = "must be unset, because it applies only to jobs; set it under upstreams, pools or defaults"
+
 func TestBrokenFiles(t *testing.T) {
-	const onlyJobs = "must be unset, because it applies only to jobs; set it under upstreams, pools or defaults"
 	const (
 		rps, slots = "must be a number from 0.001 to 1000000000", `must be "auto", "auto up to N" or N, a whole number, 1 to 65536`
 		seconds    = "must be whole seconds from 0 to 86400"

@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/progress"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -37,6 +40,10 @@ func describeRetries(j *client.Job) (text string, since time.Time) {
 	const format = "The job's attempts have failed since %s. It stays queued, and is retried. Last error: %s"
 	long := j.RetriesFromTarget && (j.MaxRetries < 0 || j.MaxRetries > job.DefaultMaxRetries)
 	if !long || j.Status.Ended() || len(j.Attempts) == 0 {
+		return "", since
+	}
+	onlyLimited := !slices.ContainsFunc(j.Attempts, func(a client.Attempt) bool { return a.ResponseStatus != http.StatusTooManyRequests })
+	if onlyLimited && j.Progress.Phase == progress.Running { // the wait for a rate limit is over
 		return "", since
 	}
 	first, last := j.Attempts[0], j.Attempts[len(j.Attempts)-1]

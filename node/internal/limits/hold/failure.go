@@ -22,7 +22,7 @@ const (
 	Closed               // a proxy for TCP, such as Docker's, has accepted the connection and closed it
 	NoServer             // a proxy for HTTP has no server for the path
 	Rejected             // like NoServer, but the response is throttled, which has its own rules for retries
-	GaveUp               // a proxy has stopped waiting for a request that has probably run
+	GaveUp               // a proxy has stopped waiting for a request that has probably run, or an error has Retry-After
 	Ran                  // the server has failed the request, or the node has stopped waiting
 )
 

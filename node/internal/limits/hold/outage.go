@@ -262,8 +262,16 @@ func (o *Outage[T]) AcceptsError(id [16]byte) bool {
 	return o.failing[id] != nil || o.host.last.Failure.Unsent()
 }
 
-// Dismiss records a failure that is the job's own and says nothing about the host. The job then follows its own backoff.
-func (o *Outage[T]) Dismiss(id [16]byte) { delete(o.failing, id) }
+// Dismiss records a failure that is the job's own and says nothing about the host. The job then follows its own backoff. If it was
+// a trial and has endless retries, nothing was spent, and the next trial need not wait. Call it before End.
+func (o *Outage[T]) Dismiss(id [16]byte, path uint64, endless bool) {
+	delete(o.failing, id)
+	for _, s := range [...]*scope{&o.host, o.paths[path]} {
+		if endless && s != nil && s.chosen == id {
+			s.chosenAt = s.previousAt
+		}
+	}
+}
 
 // Respond records the server's own response to an attempt that began at started, which ends the outage of the host and of the path.
 // It reports whether held work may now be due. path is 0 for the request of a waiting client.

@@ -25,11 +25,12 @@ const (
 
 // trials is the state of a scope's trials.
 type trials struct {
-	chosen    [16]byte // the latest trial; zero once it has ended
-	chosenAt  time.Time
-	startedAt time.Time     // zero unless the trial is in flight
-	slowest   time.Duration // of the attempts that have ended since the streak began
-	spare     int           // the sum of Work.Spare in the held work; set by Next
+	chosen     [16]byte // the latest trial; zero once it has ended
+	chosenAt   time.Time
+	previousAt time.Time     // chosenAt of the trial before
+	startedAt  time.Time     // zero unless the trial is in flight
+	slowest    time.Duration // of the attempts that have ended since the streak began
+	spare      int           // the sum of Work.Spare in the held work; set by Next
 }
 
 func (w *Work) nearsDeadline(at time.Time) bool {
@@ -154,6 +155,7 @@ func (o *Outage[T]) Next(now time.Time) (ready []T, again time.Time) {
 	}
 	for s, item := range candidates {
 		w := o.held[item]
+		s.previousAt = s.chosenAt
 		s.chosen, s.chosenAt, s.startedAt, o.turns[w.User] = w.ID, now, time.Time{}, now
 		if path := o.paths[w.Path]; path != nil {
 			path.chosenAt = now

@@ -85,3 +85,17 @@ func TestTenantsLimitDoesNotCountQueuedProxyCalls(t *testing.T) {
 		}
 	}, fixture.Takes(100, 10), oneJobPerTenant)
 }
+
+func TestProxyCallPassesTheJobsThatWaitForTheirTenantsLimit(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Reply(nodetest.Status(200).Late(10 * time.Second))
+		began, jobs := time.Now(), []string{s.Submit(), s.Submit(), s.Submit()}
+		s.CallWith(fixture.CallOf(s.Submission()))
+		if took := time.Since(began); took > 11*time.Second {
+			t.Errorf("the call took %v", took)
+		}
+		if s.Settled(jobs[2]); s.Target.MostOpen() != 2 {
+			t.Errorf("%d requests have run at once, want the call and one job", s.Target.MostOpen())
+		}
+	}, fixture.Takes(100, 10), oneJobPerTenant)
+}

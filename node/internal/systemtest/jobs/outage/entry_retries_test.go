@@ -136,7 +136,25 @@ func TestUnacceptedResponseOfATrialDoesNotEndTheHold(t *testing.T) {
 		}
 		end()
 		wantDelivered(t, s, ids)
-	}, require2xx, retriesOfTheEntry(-1))
+	}, require2xx, retriesOfTheEntry(10))
+}
+
+func TestUnacceptedJobsDoNotKeepARecoveredHostDown(t *testing.T) {
+	eachCommonFault(t, func(t *testing.T, begin fault) {
+		play(t, func(t *testing.T, s *fixture.Stage) {
+			s.Node.KeepsWork = true
+			end := begin(s.Target)
+			submit(s, 40, 40)
+			good := s.Submit(func(sub *client.Submission) { sub.Body = []byte("good") })
+			time.Sleep(time.Minute)
+			end()
+			atPath("/work", nodetest.Status(400))(s.Target)
+			time.Sleep(20 * time.Second)
+			if j := s.Get(good); j.Status != "completed" {
+				t.Errorf("the good job went %q", fixture.Story(j))
+			}
+		}, require2xx, retriesOfTheEntry(-1))
+	})
 }
 
 func TestUnacceptedJobsDelayNoOther(t *testing.T) {

@@ -31,6 +31,8 @@ func failures() map[string]nodetest.Reply {
 		"504 after 60 s":   nodetest.Status(504).Late(time.Minute),
 		"524":              nodetest.Status(524).Late(100 * time.Second),
 		"500":              nodetest.Status(500),
+		"500 Retry-After":  nodetest.Status(500).With("Retry-After", "0"),
+		"520 Retry-After":  nodetest.Status(520).With("Retry-After", "60"),
 		"520":              nodetest.Status(520),
 		"timeout":          nodetest.Hang(),
 	}
@@ -75,9 +77,6 @@ func (in incident) allowedSends() (sends int) {
 	for at, wait := time.Duration(0), time.Second; at <= in.lasts; wait = min(2*wait, 5*time.Minute) {
 		at += wait
 		sends++
-	}
-	if in.failure == "502 Retry-After" { // outside a hold, it replaces the backoff
-		sends = max(sends, 1+int(in.lasts/time.Minute))
 	}
 	if in.restartAt > 0 {
 		sends *= 2

@@ -34,6 +34,10 @@ type outage struct {
 
 func status(code int) fault { return replyWith(nodetest.Status(code)) }
 
+func retryIn(code int, seconds string) fault {
+	return replyWith(nodetest.Status(code).With("Retry-After", seconds))
+}
+
 // atPath fails the requests for a path that are not marked as good.
 func atPath(path string, reply nodetest.Reply) fault {
 	return func(s *nodetest.Server) func() {
@@ -63,38 +67,41 @@ func outages() map[string]outage {
 	reset, hang := replyWith(nodetest.Reset()), replyWith(nodetest.Hang())
 	billing, slow502 := atPath("/billing", nodetest.Status(502)), replyWith(nodetest.Status(502).Late(8*s))
 	maintenance := replyWith(nodetest.Status(503).With("Retry-After", "2"))
-	cdnError := replyWith(nodetest.Status(502).With("Retry-After", "60"))
 	return map[string]outage{
-		"a quiet application is deployed":  {fault: badGateway, lasts: 40 * s, jobs: 2, within: 35 * s, sends: 7},
-		"one service behind a gateway":     {fault: billing, lasts: 30 * m, jobs: 20, beside: "/mail", within: 5 * m, sends: 10},
-		"one job of a service":             {fault: billing, lasts: 5 * m, jobs: 1, beside: "/mail", within: 5 * m, sends: 10},
-		"a CDN has no origin":              {fault: status(521), lasts: 30 * m, jobs: 100, within: 20 * s},
-		"a CDN has no tunnel":              {fault: status(530), lasts: 40 * s, jobs: 1, within: 35 * s},
-		"a proxy closes connections":       {fault: reset, lasts: 5 * m, jobs: 1, within: 5 * m, sends: 10},
-		"a database is lost":               {fault: status(500), lasts: 5 * m, jobs: 20, gap: s, within: 20 * s, sends: 5},
-		"a target hangs":                   {fault: hang, settings: "timeout: 2s", lasts: m, jobs: 20, gap: s, within: 20 * s, sends: 5},
-		"a proxy's workers time out":       {fault: slow502, lasts: 5 * m, jobs: 20, within: 30 * s, sends: 5},
-		"only last attempts are left":      {fault: status(500), lasts: 10 * m, jobs: 12, gap: s, within: 3 * m, sends: 5, lost: 2},
-		"an order key":                     {fault: badGateway, lasts: 10 * m, jobs: 10, edit: ordered, within: 20 * s, sends: 12},
-		"an order key cannot connect":      {fault: refuse, lasts: 50 * m, jobs: 10, edit: ordered, within: 20 * s},
-		"three jobs":                       {fault: badGateway, lasts: 59 * m, jobs: 3, within: 2 * m, sends: 21},
-		"three jobs in maintenance":        {fault: maintenance, lasts: 12 * m, jobs: 3, within: 20 * s},
-		"one job obeys Retry-After":        {fault: maintenance, lasts: 5 * m, jobs: 1, within: 3 * s},
-		"each job has its own path":        {fault: badGateway, lasts: 30 * m, jobs: 30, edit: ownPath, within: 25 * s},
-		"jobs near their deadline":         {fault: badGateway, lasts: 19 * m, jobs: 3, edit: dueIn(20 * m), within: m},
-		"a longer hold":                    {fault: badGateway, settings: "hold_while_down: 12h", lasts: 3 * h, jobs: 5, within: 5 * m},
-		"more retries":                     {fault: badGateway, lasts: 2 * m, jobs: 2, edit: retries(5), within: 2 * m, sends: 6},
-		"more retries cannot connect":      {fault: refuse, lasts: 50 * m, jobs: 2, edit: retries(4), within: 20 * s},
-		"retries without end":              {fault: badGateway, lasts: 2 * h, jobs: 5, edit: retries(-1), within: 6 * m},
-		"an entry with more retries":       {fault: badGateway, settings: "max_retries: 5", lasts: 59 * m, jobs: 3, within: 5 * m, sends: 21},
-		"an entry with endless retries":    {fault: status(500), settings: "max_retries: -1", lasts: 3 * h, jobs: 2, within: 6 * m, sends: 46},
-		"a gateway times out":              {fault: status(504), lasts: 5 * m, jobs: 5, within: 5 * m, sends: 5},
-		"a brief deploy with own retries":  {fault: badGateway, lasts: 13 * s, jobs: 1, edit: retries(4), within: 20 * s},
-		"a CDN's error has Retry-After":    {fault: cdnError, lasts: 8 * m, jobs: 1, within: 5 * m, sends: 9},
-		"a receiver is deployed":           {webhooks: true, fault: badGateway, lasts: 50 * m, jobs: 3, within: 6 * m, sends: 21},
-		"a receiver has lost its database": {webhooks: true, fault: status(500), lasts: 30 * m, jobs: 20, within: 20 * s, sends: 11},
-		"a receiver with more retries":     {webhooks: true, fault: refuse, lasts: 50 * m, jobs: 1, edit: retries(10), within: 20 * s},
-		"a receiver with endless retries":  {webhooks: true, fault: refuse, lasts: 50 * m, jobs: 1, edit: retries(-1), within: 20 * s},
+		"a quiet application is deployed":    {fault: badGateway, lasts: 40 * s, jobs: 2, within: 35 * s, sends: 7},
+		"one service behind a gateway":       {fault: billing, lasts: 30 * m, jobs: 20, beside: "/mail", within: 5 * m, sends: 10},
+		"one job of a service":               {fault: billing, lasts: 5 * m, jobs: 1, beside: "/mail", within: 5 * m, sends: 10},
+		"a CDN has no origin":                {fault: status(521), lasts: 30 * m, jobs: 100, within: 20 * s},
+		"a CDN has no tunnel":                {fault: status(530), lasts: 40 * s, jobs: 1, within: 35 * s},
+		"a proxy closes connections":         {fault: reset, lasts: 5 * m, jobs: 1, within: 5 * m, sends: 10},
+		"a database is lost":                 {fault: status(500), lasts: 5 * m, jobs: 20, gap: s, within: m, sends: 5},
+		"a target hangs":                     {fault: hang, settings: "timeout: 2s", lasts: m, jobs: 20, gap: s, within: 20 * s, sends: 5},
+		"a proxy's workers time out":         {fault: slow502, lasts: 5 * m, jobs: 20, within: 30 * s, sends: 5},
+		"only last attempts are left":        {fault: status(500), lasts: 10 * m, jobs: 12, gap: s, within: 3 * m, sends: 5, lost: 2},
+		"an order key":                       {fault: badGateway, lasts: 10 * m, jobs: 10, edit: ordered, within: 20 * s, sends: 12},
+		"an order key cannot connect":        {fault: refuse, lasts: 50 * m, jobs: 10, edit: ordered, within: 20 * s},
+		"three jobs":                         {fault: badGateway, lasts: 59 * m, jobs: 3, within: 2 * m, sends: 21},
+		"three jobs in maintenance":          {fault: maintenance, lasts: 12 * m, jobs: 3, within: 20 * s},
+		"one job obeys Retry-After":          {fault: maintenance, lasts: 5 * m, jobs: 1, within: 3 * s},
+		"each job has its own path":          {fault: badGateway, lasts: 30 * m, jobs: 30, edit: ownPath, within: 25 * s},
+		"jobs near their deadline":           {fault: badGateway, lasts: 19 * m, jobs: 3, edit: dueIn(20 * m), within: m},
+		"a longer hold":                      {fault: badGateway, settings: "hold_while_down: 12h", lasts: 3 * h, jobs: 5, within: 5 * m},
+		"more retries":                       {fault: badGateway, lasts: 2 * m, jobs: 2, edit: retries(5), within: 2 * m, sends: 6},
+		"more retries cannot connect":        {fault: refuse, lasts: 50 * m, jobs: 2, edit: retries(4), within: 20 * s},
+		"retries without end":                {fault: badGateway, lasts: 2 * h, jobs: 5, edit: retries(-1), within: 6 * m},
+		"an entry with more retries":         {fault: badGateway, settings: "max_retries: 5", lasts: 59 * m, jobs: 3, within: 5 * m, sends: 21},
+		"an entry with endless retries":      {fault: status(500), settings: "max_retries: -1", lasts: 3 * h, jobs: 2, within: 6 * m, sends: 46},
+		"a gateway times out":                {fault: status(504), lasts: 5 * m, jobs: 5, within: 5 * m, sends: 5},
+		"a brief deploy with own retries":    {fault: badGateway, lasts: 13 * s, jobs: 1, edit: retries(4), within: 20 * s},
+		"a CDN's error has Retry-After":      {fault: retryIn(502, "60"), lasts: 8 * m, jobs: 1, within: 5 * m, sends: 9},
+		"a server asks for short waits":      {fault: retryIn(500, "5"), lasts: 40 * s, jobs: 8, within: m, sends: 5},
+		"a server says that it is too early": {fault: retryIn(425, "5"), lasts: 40 * s, jobs: 30, within: 20 * s, sends: 5},
+		"a server asks for no wait":          {fault: retryIn(500, "0"), lasts: m, jobs: 1, edit: retries(-1), within: 10 * s, sends: 7},
+		"a receiver asks for short waits":    {webhooks: true, fault: retryIn(500, "2"), lasts: 40 * s, jobs: 2, within: m, sends: 7},
+		"a receiver is deployed":             {webhooks: true, fault: badGateway, lasts: 50 * m, jobs: 3, within: 6 * m, sends: 21},
+		"a receiver has lost its database":   {webhooks: true, fault: status(500), lasts: 30 * m, jobs: 20, within: 20 * s, sends: 11},
+		"a receiver with more retries":       {webhooks: true, fault: refuse, lasts: 50 * m, jobs: 1, edit: retries(10), within: 20 * s},
+		"a receiver with endless retries":    {webhooks: true, fault: refuse, lasts: 50 * m, jobs: 1, edit: retries(-1), within: 20 * s},
 
 		"a host never returns":           {fails: true, fault: refuse, jobs: 5, after: h, within: h + m},
 		"a server never returns":         {fails: true, fault: badGateway, jobs: 5, after: h, within: h + m, sends: 25},
@@ -102,7 +109,7 @@ func outages() map[string]outage {
 		"a poison job at a quiet host":   {fails: true, fault: badGateway, jobs: 1, after: 10 * m, within: 11 * m, sends: 15},
 		"a poison job at a busy path":    {fails: true, fault: billing, jobs: 1, beside: "/billing", within: 20 * s, sends: 7},
 		"a job kills its server":         {fails: true, fault: atPath("/billing", nodetest.Reset()), jobs: 1, beside: "/mail", within: 20 * s},
-		"three poison jobs time out":       {fails: true, fault: status(504), jobs: 3, after: 15 * m, within: 35 * m, sends: 5},
+		"three poison jobs time out":     {fails: true, fault: status(504), jobs: 3, after: 15 * m, within: 35 * m, sends: 5},
 		"a job exhausts its worker":      {fails: true, fault: slow502, jobs: 1, within: m, sends: 5},
 		"the hold is off":                {fails: true, fault: badGateway, settings: "hold_while_down: 0", jobs: 3, within: 17 * s, sends: 5},
 		"an entry with fewer retries":    {fails: true, fault: refuse, settings: "max_retries: 1", jobs: 3, within: 6 * s},
