@@ -159,7 +159,7 @@ func (in incident) restart(n *nodetest.Node) {
 // docs/internals/load-tests.md quotes the totals that this test logs.
 func TestGeneratedOutages(t *testing.T) {
 	var jobs, lostByDefault, lostWithEndlessRetries int
-	for i := range *seeds {
+	for i := range max(*seeds, uint64(len(failures()))) {
 		in := generateIncident(*firstSeed + i)
 		t.Run(fmt.Sprint(in.seed, " ", in.failure), func(t *testing.T) {
 			lost, sends := in.run(t)
