@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/connlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/sendlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -112,14 +113,14 @@ func (e *env) newConnLimiter() *connlimit.Limiter {
 }
 
 // newSendLimiter returns nil if the limit on open files is unknown.
-func (e *env) newSendLimiter(client *egress.Client) *sendlimit.Limiter {
+func (e *env) newSendLimiter(client *egress.Client, bodies *tempfile.Dir) *sendlimit.Limiter {
 	if e.deps.Descriptors == 0 {
 		return nil
 	}
 	all := int(min(e.deps.Descriptors, math.MaxInt32))
 	return &sendlimit.Limiter{
 		Budget: all - min(baseSendReserve+all/8, maxSendReserve, all/2), Logger: e.deps.Logger,
-		Conns: func() int { return e.conns.Conns() + client.Conns() }, CloseIdle: client.CloseIdleHTTP2,
+		Conns: func() int { return e.conns.Conns() + client.Conns() + bodies.Files() }, CloseIdle: client.CloseIdleHTTP2,
 	}
 }
 

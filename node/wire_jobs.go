@@ -199,8 +199,11 @@ func (w *jobWiring) newWebhookRunner() *runner.Webhooks {
 	}
 	dispatcher := dispatch.New(dispatch.Config{Client: w.transport.egress.WithoutRedirects(), MaxResponseBytes: outbound.MaxReceiverBytes})
 	deliverer := webhook.New(webhook.Config{
-		Store:  payloads,
-		Sender: &runner.WebhookSender{Dispatcher: dispatcher, Signer: w.transport.signer, Timeout: w.limits.policy.ReceiverTimeout, Confine: w.models.confine},
+		Store: payloads,
+		Sender: &runner.WebhookSender{
+			Dispatcher: dispatcher, Signer: w.transport.signer, Files: w.storage.bodies,
+			Timeout: w.limits.policy.ReceiverTimeout, Confine: w.models.confine,
+		},
 		Logger: w.deps.Logger, Registerer: w.deps.Registry,
 		Policy: webhook.Policy{
 			MaxAttempts: 1 + job.DefaultWebhookMaxRetries, BackoffMax: w.cfg.RetryMaxBackoff(), RetryAfterMax: w.cfg.RetryAfterMax(),
@@ -254,10 +257,13 @@ func (w *jobWiring) jobFinished(s job.Snapshot) {
 
 func (w *jobWiring) newJobRunner() *runner.Jobs {
 	w.clients = w.newRelay()
+	w.completion.Files = w.storage.bodies
+	w.completion.Memory = w.clients.Budget
+	sender := dispatch.New(dispatch.Config{Client: w.transport.egress, MaxResponseBytes: w.cfg.MaxResponseBytes, Files: w.storage.bodies})
 	attempts := worker.New(worker.Config{
 		Store: w.records, Record: w.storage.store.Record, Pools: w.pool.registry, Payloads: w.payloads, Clients: w.clients, Isolation: w.models.isolation,
 		Ending: w.completion, Wake: w.wakeScheduler, StoreRest: w.batches.storeRest, ReserveResult: w.batches.reserveResult, NodeID: w.cfg.NodeID,
-		Sender:  w.transport.watchSchemas(dispatch.New(dispatch.Config{Client: w.transport.egress, MaxResponseBytes: w.cfg.MaxResponseBytes})),
+		Sender:  w.transport.watchSchemas(sender),
 		Timeout: w.limits.policy.TargetTimeout, DirectTimeout: w.cfg.Proxy.DirectTimeout(), Logger: w.deps.Logger, Registerer: w.deps.Registry,
 		Confine: w.models.confine, Revoked: w.models.isRevoked, SendLimit: w.transport.sendLimit,
 		Policy: worker.Policy{

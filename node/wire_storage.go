@@ -21,6 +21,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/results"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -34,7 +35,8 @@ type storageParts struct {
 	superseded   context.Context         // ends when another process has started with this node's ID
 	shared       *idempotency.Shared     // nil without a shared idempotency store
 	gate         *admit.Gate
-	writesLag    atomic.Bool // a write has lasted for about the limit on the sync lag
+	bodies       *tempfile.Dir // large responses, events and webhooks on their way
+	writesLag    atomic.Bool   // a write has lasted for about the limit on the sync lag
 }
 
 // full reports whether the node rejects all new work for lack of memory or disk space, or because its disk has stalled.
@@ -71,6 +73,7 @@ func (w *storageWiring) build(ctx context.Context) (err error) {
 	w.addBackup()
 	w.gate = w.newGate()
 	w.register(feature{Name: "resource limits", ReadyForJobs: w.ready, Run: w.gate.Run})
+	w.addBodyFiles()
 	if err := w.addReplication(); err != nil {
 		return err
 	}
@@ -89,6 +92,18 @@ func (w *storageWiring) newGate() *admit.Gate {
 			Space:  w.diskSpace,
 		}),
 	})
+}
+
+// addBodyFiles adds the files of large bodies. They count toward the store's limit, which stops only new jobs. Like the
+// spool, they leave three quarters of the free space to the store.
+func (w *storageWiring) addBodyFiles() {
+	w.bodies = &tempfile.Dir{Path: w.tempDir(), MayGrow: func(total int64) bool {
+		free, _, err := w.diskSpace()
+		return err != nil || 3*total < free
+	}}
+	w.gauge("aquifer_large_bodies_disk_bytes", "Size of the temporary files of responses, events and webhooks over 64 KiB.",
+		func() float64 { return float64(w.bodies.Bytes()) })
+	w.register(feature{Name: "large bodies", Usage: func() (disk, memory int64) { return w.bodies.Bytes(), 0 }})
 }
 
 // usage returns the readings of the store, plus the disk space and the memory that features use.

@@ -74,7 +74,7 @@ func (w *transportWiring) build(context.Context) (err error) {
 	if w.egress, err = egress.New(cfg); err != nil {
 		return fmt.Errorf("egress: %w", err)
 	}
-	w.sendLimit = w.newSendLimiter(w.egress)
+	w.sendLimit = w.newSendLimiter(w.egress, w.storage.bodies)
 	return w.addSigning()
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -116,13 +117,11 @@ func (js *jobStream) run(ctx context.Context) {
 			return
 		case err == nil:
 			js.tracker.update(e)
-			if js.observe && e.Terminal() {
-				js.live.Close() // the webhook waits for the job's subscribers
-			}
-			if err = js.out.event(e); err == nil && e.Terminal() {
-				js.confirm(ctx)
+			if e.Terminal() {
+				js.finish(ctx, e)
 				return
 			}
+			err = js.out.event(e)
 		case errors.Is(err, events.ErrClosed):
 			_ = js.out.closing(events.Closing(js.source.Last(), events.ClosingShutdown))
 			return
@@ -150,9 +149,14 @@ func (js *jobStream) next(ctx context.Context, wake time.Time) (events.Event, er
 	return js.source.Next(ctx)
 }
 
-// confirm marks the result as delivered once the client's TCP stack has acknowledged the terminal event.
-func (js *jobStream) confirm(ctx context.Context) {
-	if !js.replayed && !js.observe && waitAcked(ctx, js.out.conn) {
+// finish sends the terminal event. It marks the result as delivered once the client's TCP stack has acknowledged it.
+func (js *jobStream) finish(ctx context.Context, e events.Event) {
+	if js.observe {
+		encoded, _ := e.Data.(*tempfile.Body)
+		defer encoded.Retain().Release()
+		js.live.Close() // the webhook waits for the job's subscribers
+	}
+	if js.out.event(e) == nil && !js.replayed && !js.observe && waitAcked(ctx, js.out.conn) {
 		js.live.Confirm()
 	}
 }

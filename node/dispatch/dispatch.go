@@ -10,7 +10,6 @@ package dispatch
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net/http"
 	"net/netip"
@@ -20,6 +19,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/hangup"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/upload"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -31,6 +31,8 @@ type Config struct {
 	Client *egress.Client
 	// MaxResponseBytes limits how much of a response body is read. 0 means no limit.
 	MaxResponseBytes int64
+	// Files takes large bodies while they arrive. If it is nil, they go to memory.
+	Files *tempfile.Dir
 }
 
 // Dispatcher makes attempts. It is safe for concurrent use.
@@ -38,11 +40,12 @@ type Dispatcher struct {
 	client   *egress.Client
 	verbatim *egress.Client // follows no redirect
 	limit    int64          // bytes of a response body to read; -1 for no limit
+	files    *tempfile.Dir
 }
 
 // New returns a dispatcher.
 func New(c Config) *Dispatcher {
-	d := &Dispatcher{client: c.Client, verbatim: c.Client.WithoutRedirects(), limit: c.MaxResponseBytes}
+	d := &Dispatcher{client: c.Client, verbatim: c.Client.WithoutRedirects(), limit: c.MaxResponseBytes, files: c.Files}
 	if d.limit == 0 {
 		d.limit = -1
 	}
@@ -98,8 +101,8 @@ type Call struct {
 // Do makes one attempt. It returns when the response has been read, the attempt has failed or ctx has ended.
 // Outcome.Canceled distinguishes a cancellation from a timeout.
 //
-// If ctx derives from a Lease, reading a large response waits for memory from that lease. The wait does not count against
-// the target. The returned Signal is the feedback for the target's rate limiter. It is empty if the failure was local.
+// If ctx derives from a Lease, a large response waits for memory from that lease. That wait never fails the attempt.
+// The returned Signal is the feedback for the target's rate limiter. It is empty if the failure was local.
 func (d *Dispatcher) Do(ctx context.Context, c Call) (Outcome, pace.Signal) {
 	o := Outcome{StartedAt: time.Now()}
 	err := d.exchange(ctx, &c, &o)
@@ -167,17 +170,17 @@ func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 		o.Standing = t.detach(resp.Body)
 		return nil
 	}
-	mem := reserver{LeaseOf(ctx), ctx, r.Deadline}
+	body := &bodyReader{ctx: ctx, deadline: r.Deadline, lease: LeaseOf(ctx), files: d.files}
 	if c.Inference && llm.HoldsResult(resp.StatusCode) {
 		if resp.Body != http.NoBody {
-			return d.readInference(resp, c, mem, o)
+			return d.readInference(resp, c, body, o)
 		}
 		o.ErrorInBody = llm.Judge(c.URL, resp.StatusCode, resp.Header, nil) != ""
 	}
 	smallError := resp.StatusCode >= http.StatusBadRequest && resp.ContentLength <= sink.Window
 	held := c.HoldErrors && smallError
 	relayed := c.Sink != nil && !held && relayable(resp) && c.Sink.Offer(resp, d.limit)
-	return d.read(resp, c, mem, o, relayed)
+	return d.read(resp, c, body, o, relayed)
 }
 
 func (d *Dispatcher) send(ctx context.Context, c *Call, r egress.Request) (*http.Response, error) {
@@ -191,48 +194,25 @@ func (d *Dispatcher) send(ctx context.Context, c *Call, r egress.Request) (*http
 }
 
 // read reads the body of a response into o. relayed is set if c.Sink has taken the response.
-func (d *Dispatcher) read(resp *http.Response, c *Call, mem reserver, o *Outcome, relayed bool) (err error) {
+func (d *Dispatcher) read(resp *http.Response, c *Call, body *bodyReader, o *Outcome, relayed bool) (err error) {
+	defer func() { body.file.Release() }()
 	switch overflow := c.Overflow; {
 	case relayed:
-		err = d.readRelayed(resp, c, mem, o)
+		err = d.readRelayed(resp, c, body, o)
 	case c.borrows(resp) && d.isPoolable(resp):
 		err = d.readStart(resp, &tee{body: resp.Body, disconnected: true}, c, sink.Window, o)
 		_ = resp.Body.Close() // the outcome is known
 	case overflow != nil && resp.StatusCode < http.StatusBadRequest:
-		ctx := mem.ctx
+		ctx := body.ctx
 		divertAfter(resp, c.KeepBytes, func(rest io.Reader) error { return overflow(ctx, rest) })
-		o.Body, _, err = egress.ReadBody(resp, -1, mem.reserve)
+		if o.Body, err = body.readAll(resp, c.KeepBytes); err == nil && body.truncated {
+			o.Body = nil
+			err = &egress.Error{Cause: egress.Unsendable, Sent: true, Err: errNoRoom}
+		}
 	default:
-		o.Body, o.Truncated, err = egress.ReadBody(resp, d.limit, mem.reserve)
+		o.Body, err = body.readAll(resp, d.limit)
+		o.Truncated = err == nil && body.truncated
 	}
 	o.Trailer = resp.Trailer
 	return err
 }
-
-// reserver reserves memory for the response of one attempt.
-type reserver struct {
-	lease    *Lease
-	ctx      context.Context
-	deadline time.Time // of the attempt; zero for none
-}
-
-// reserve waits for memory until the attempt's deadline. An error is an *egress.Error.
-func (r reserver) reserve(bytes int64) error {
-	ctx := r.ctx
-	if !r.deadline.IsZero() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, r.deadline)
-		defer cancel()
-	}
-	err := r.lease.Take(ctx, bytes)
-	switch {
-	case err == nil:
-		return nil
-	case r.ctx.Err() != nil:
-		return &egress.Error{Cause: egress.Canceled, Sent: true, Err: context.Cause(r.ctx)}
-	default:
-		return &egress.Error{Cause: egress.Timeout, Sent: true, Err: errNoMemory}
-	}
-}
-
-var errNoMemory = errors.New("no memory available for the response")

@@ -14,7 +14,7 @@ import (
 var errRejected = errors.New("the body is a rejection")
 
 // readInference reads the 200 of a model API into o. It runs after Observe, whose wrappers may mask an API key that an error quotes.
-func (d *Dispatcher) readInference(resp *http.Response, c *Call, mem reserver, o *Outcome) error {
+func (d *Dispatcher) readInference(resp *http.Response, c *Call, body *bodyReader, o *Outcome) error {
 	events, ok := resp.Body.(*llm.Reader) // Observe adds one if the caller needs the usage
 	if !ok {
 		events = llm.NewReader(resp.Body, resp.Header, true)
@@ -25,7 +25,7 @@ func (d *Dispatcher) readInference(resp *http.Response, c *Call, mem reserver, o
 	if relayed {
 		b.sink = c.Sink
 	}
-	return b.settle(c.URL, o, d.read(resp, c, mem, o, relayed))
+	return b.settle(c.URL, o, d.read(resp, c, body, o, relayed))
 }
 
 // inBand reads a model's 200, whose body may report a rejection in place of any output. The sink holds the response back until the

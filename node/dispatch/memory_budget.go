@@ -7,27 +7,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"golang.org/x/sync/semaphore"
-
-	"github.com/aquifer-fleet/aquifer/node/egress"
 )
 
-// Room is the memory budget for large bodies. A body counts against it from when it is read until its result is recorded.
-// Reservations that do not fit wait in FIFO order.
-//
-// The budget has two halves, which prevents deadlock. The first is for bodies of up to egress.ModestBody. A body that
-// outgrows that size moves to the second half, where it reserves its maximum size at once. Holders of the second half
-// therefore never wait, and holders of the first wait only for the second. A body that is larger than its half reserves the
-// whole half.
+// Room is the memory budget for large bodies. A body counts against it while it is in memory, until its result is recorded.
+// Reservations that do not fit wait in FIFO order. A body that is larger than the budget reserves all of it.
 type Room struct {
-	modest, large budgetHalf
-	reserved      prometheus.Gauge
-	waiting       prometheus.Gauge
-}
-
-// budgetHalf is one of the two halves of a Room.
-type budgetHalf struct {
-	*semaphore.Weighted
-	size int64
+	free     *semaphore.Weighted
+	size     int64
+	reserved prometheus.Gauge
+	waiting  prometheus.Gauge
 }
 
 // NewRoom returns a memory budget of the given size; 0 means no limit. reg registers the metrics and may be nil.
@@ -35,11 +23,10 @@ func NewRoom(bytes int64, reg prometheus.Registerer) *Room {
 	if bytes <= 0 {
 		bytes = math.MaxInt64
 	}
-	size := max(bytes/2, 1)
 	auto := promauto.With(reg)
 	return &Room{
-		modest: budgetHalf{semaphore.NewWeighted(size), size},
-		large:  budgetHalf{semaphore.NewWeighted(size), size},
+		free: semaphore.NewWeighted(bytes),
+		size: bytes,
 		reserved: auto.NewGauge(prometheus.GaugeOpts{
 			Name: "aquifer_large_bodies_bytes",
 			Help: "Memory reserved for responses over 64 KiB that are being read, recorded or delivered.",
@@ -59,9 +46,8 @@ func (r *Room) Lease(ctx context.Context) *Lease { return &Lease{Context: ctx, b
 type Lease struct {
 	context.Context
 	budget *Room
-	wanted int64       // largest size passed to Take
-	from   *budgetHalf // the half that holds the reservation; nil before the first Take
 	bytes  int64
+	waits  int // how often Take has waited
 }
 
 type leaseKey struct{}
@@ -81,45 +67,55 @@ func LeaseOf(ctx context.Context) *Lease {
 }
 
 // Take grows the reservation to a total of bytes, waiting if necessary. It returns the error of ctx if ctx ends first.
+// It gives up the reservation while it waits, because two leases could otherwise wait for each other.
 func (l *Lease) Take(ctx context.Context, bytes int64) error {
-	if l == nil || bytes <= l.wanted {
+	if l.tryTake(bytes) {
 		return nil
 	}
-	to := &l.budget.modest
-	if bytes > egress.ModestBody {
-		to = &l.budget.large
+	l.End()
+	l.waits++
+	l.budget.waiting.Inc()
+	defer l.budget.waiting.Dec()
+	n := min(bytes, l.budget.size)
+	if err := l.budget.free.Acquire(ctx, n); err != nil {
+		return err
 	}
-	if l.from == to {
-		l.release(l.bytes) // waiting while holding memory of the same half could deadlock
-	}
-	n := min(bytes, to.size)
-	if !to.TryAcquire(n) {
-		l.budget.waiting.Inc()
-		defer l.budget.waiting.Dec()
-		if err := to.Acquire(ctx, n); err != nil {
-			return err
-		}
-	}
-	l.release(l.bytes)
-	l.from, l.bytes, l.wanted = to, n, bytes
-	l.budget.reserved.Add(float64(n))
+	l.add(n)
 	return nil
+}
+
+// tryTake is Take without the wait. It reports whether the lease has the memory.
+func (l *Lease) tryTake(bytes int64) bool {
+	if l == nil {
+		return true
+	}
+	more := min(bytes, l.budget.size) - l.bytes
+	if more > 0 && l.budget.free.TryAcquire(more) {
+		l.add(more)
+		return true
+	}
+	return more <= 0
+}
+
+func (l *Lease) waitCount() int {
+	if l == nil {
+		return 0
+	}
+	return l.waits
 }
 
 // Keep shrinks the reservation to at most bytes.
 func (l *Lease) Keep(bytes int64) {
 	if l != nil && bytes < l.bytes {
-		l.release(l.bytes - bytes)
+		l.budget.free.Release(l.bytes - bytes)
+		l.add(bytes - l.bytes)
 	}
 }
 
 // End releases the whole reservation.
 func (l *Lease) End() { l.Keep(0) }
 
-func (l *Lease) release(bytes int64) {
-	if bytes > 0 {
-		l.from.Release(bytes)
-		l.bytes -= bytes
-		l.budget.reserved.Sub(float64(bytes))
-	}
+func (l *Lease) add(bytes int64) {
+	l.bytes += bytes
+	l.budget.reserved.Add(float64(bytes))
 }

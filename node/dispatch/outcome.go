@@ -79,8 +79,6 @@ func (o *Outcome) fail(err error, limit time.Duration) {
 	o.Class, o.MaybeExecuted, o.NoRetry = classes[e.Cause], e.Sent, e.Cause == egress.Unsendable
 	if limit > 0 && o.Took >= limit-deadlineSlack {
 		switch {
-		case errors.Is(err, errNoMemory):
-			o.Err = &timeoutError{fmt.Sprintf("no memory available for the response within %v", limit), err}
 		case e.Cause == egress.Timeout:
 			o.Err = &timeoutError{fmt.Sprintf("no complete response within %v", limit), err}
 		case e.Cause == egress.ConnectTimeout:
@@ -140,7 +138,7 @@ func (o Outcome) unreachable() bool {
 
 // failedLocally reports whether the attempt failed within the node, and so carries no feedback for the rate limiter.
 func (o Outcome) failedLocally() bool {
-	return o.Class == job.Internal || o.Class == job.BlockedTarget || errors.Is(o.Err, errNoMemory) || o.NoSocket()
+	return o.Class == job.Internal || o.Class == job.BlockedTarget || o.NoSocket()
 }
 
 // NoSocket reports whether nothing was sent, because the node had no file descriptor or memory for a socket.

@@ -26,7 +26,7 @@ func relayable(resp *http.Response) bool {
 
 // readRelayed streams a response body to the clients that wait for it. The client gets the whole body, whatever its size.
 // o keeps as much as the job needs.
-func (d *Dispatcher) readRelayed(resp *http.Response, c *Call, mem reserver, o *Outcome) (err error) {
+func (d *Dispatcher) readRelayed(resp *http.Response, c *Call, kept *bodyReader, o *Outcome) (err error) {
 	stored := max(c.KeepBytes, sink.Window) // a response that is not streamed is relayed from o
 	limit := d.limit
 	exceedsLimit := limit >= 0 && max(resp.ContentLength, stored) > limit
@@ -35,24 +35,21 @@ func (d *Dispatcher) readRelayed(resp *http.Response, c *Call, mem reserver, o *
 	}
 	body := resp.Body
 	defer func() { _ = body.Close() }() // the outcome is known by then
-	src := &tee{ctx: mem.ctx, deadline: mem.deadline, body: body, attempt: c.Sink}
+	src := &tee{ctx: kept.ctx, deadline: kept.deadline, body: body, attempt: c.Sink}
 	fitsWindow := 0 <= limit && limit <= sink.Window
 	if fitsWindow && (resp.ContentLength < 0 || resp.ContentLength > limit) {
 		return d.readStart(resp, src, c, int(limit), o)
 	}
-	resp.Body = src
-	if o.Body, o.Truncated, err = egress.ReadBody(resp, limit, mem.reserve); err != nil || !o.Truncated {
+	kept.relayed = true
+	if err = kept.receive(src, resp.ContentLength, limit); err == nil && kept.truncated {
+		err = src.drain(d.limit, new(packedBody))
+	}
+	if err != nil {
 		return err
 	}
-	if int64(len(o.Body)) > stored { // too large for a webhook, so free the excess while the rest is streamed
-		o.Body = append([]byte(nil), o.Body[:stored]...)
-		mem.lease.Keep(stored)
-	}
-	if err := src.drain(d.limit, new(packedBody)); err != nil {
-		o.Body, o.Truncated = nil, false
-		return err
-	}
-	return nil
+	o.Body, err = kept.load(stored) // a truncated body is of no use to a webhook
+	o.Truncated = err == nil && kept.truncated
+	return err
 }
 
 // borrows reports whether the outcome's body may be a pooled buffer. That of an error can outlive its attempt.
@@ -117,9 +114,6 @@ func (t *tee) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
-
-// Close leaves the body open for drain.
-func (*tee) Close() error { return nil }
 
 // drain's buffer has from eventBytes, which suits the events of a stream, to bulkBytes for a page or a download.
 const eventBytes, bulkBytes = 1 << 10, sink.Window / 2

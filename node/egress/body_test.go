@@ -149,11 +149,11 @@ func testLargeBodiesReserveMemory(t *testing.T, p path) {
 		known, unknown []int64
 	}{
 		{unreservedBodyBytes / 2, nil, nil},
-		{unreservedBodyBytes, nil, []int64{ModestBody}},
+		{unreservedBodyBytes, nil, nil},
 		{300_000, []int64{300_001}, []int64{ModestBody}},
 		{2 << 20, []int64{2<<20 + 1}, []int64{ModestBody, limit + 1}},
 		{limit, []int64{limit + 1}, []int64{ModestBody, limit + 1}},
-		{5 << 20, []int64{limit}, []int64{ModestBody, limit + 1}},
+		{5 << 20, []int64{limit + 1}, []int64{ModestBody, limit + 1}},
 	} {
 		b := p.bodies(t, bytes.Repeat([]byte("0123456789"), c.size/10+1)[:c.size])
 		for how, want := range map[string][]int64{"/length": c.known, "/chunked": c.unknown, "/until-close": c.unknown} {
@@ -171,9 +171,6 @@ func testLargeBodiesReserveMemory(t *testing.T, p path) {
 			}
 			if claims = slices.Compact(claims); !slices.Equal(claims, want) {
 				t.Errorf("%d bytes %s claim %v, want %v", c.size, how, claims, want)
-			}
-			if int64(cap(got)) > limit+1 {
-				t.Errorf("%d bytes %s are held in %d", c.size, how, cap(got))
 			}
 		}
 	}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 )
 
 // JSON encodes the event's data on one line, with keys in alphabetical order and HTML characters escaped.
@@ -32,6 +34,10 @@ const noBody = `"body":""`
 // encoded copy. The sequence ends at the first error.
 func (e Event) Pieces() iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
+		if encoded := e.encoded(); encoded != nil {
+			encoded.Pieces()(yield)
+			return
+		}
 		body, frame := e.split()
 		b, err := e.marshal(frame)
 		// No string field precedes the body, so the first match is the body field.
@@ -57,6 +63,12 @@ func (e Event) Pieces() iter.Seq2[[]byte, error] {
 		}
 		yield(b[at:], nil)
 	}
+}
+
+// encoded returns the event's JSON if the node has put that in place of its data, and otherwise nil.
+func (e Event) encoded() *tempfile.Body {
+	b, _ := e.Data.(*tempfile.Body)
+	return b
 }
 
 // split returns the body that the data carries, and the data without it.

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync/atomic"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -20,6 +22,8 @@ type Subscription struct {
 	topic *topic
 	// ready signals Next to check the buffer again.
 	ready chan struct{}
+	// result keeps the JSON of a large terminal event until Close.
+	result atomic.Pointer[tempfile.Body]
 
 	// The shard's mutex guards the following fields.
 	buffer   []Event
@@ -44,6 +48,9 @@ func (s *Subscription) put(e Event, limit int) (dropped int) {
 	}
 	s.buffer = append(s.buffer, e)
 	s.ended = e.Terminal()
+	if encoded := e.encoded(); encoded != nil {
+		s.result.Store(encoded.Retain())
+	}
 	s.wake()
 	return dropped
 }
@@ -112,4 +119,7 @@ func (s *Subscription) Successor() *Subscription {
 }
 
 // Close ends the subscription. Calling it again does nothing.
-func (s *Subscription) Close() { s.hub.unsubscribe(s) }
+func (s *Subscription) Close() {
+	s.hub.unsubscribe(s)
+	s.result.Swap(nil).Release()
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/jobmetrics"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/retry"
@@ -63,6 +64,12 @@ type EndingConfig struct {
 	FinishingOrdered func(j *job.Job) (done func())
 	// WaitReason returns what has delayed a queued job the longest since the given time. It may be nil.
 	WaitReason func(j *job.Job, since time.Time) waitreason.Reason
+	// Files keeps a large terminal event for its streams. Without room there, the event needs Memory. Both may be nil.
+	Files  *tempfile.Dir
+	Memory interface {
+		Reserve(bytes int64) (held int64, ok bool)
+		Release(held int64)
+	}
 	// Tracer is nil if tracing is off. A Worker uses the Tracer of its Ending.
 	Tracer Tracer
 	// Metrics counts attempts and finished jobs by target. It may be nil.
@@ -152,15 +159,17 @@ func (e *Ending) End(ctx context.Context, f Final) error {
 	if !e.Listeners.Listening(f.Job.ID) {
 		return nil
 	}
-	last := events.Terminal(*s, f.Payload)
-	if f.Unconfirmed || void {
+	last, encoded, whole := e.terminalEvent(s, f.Payload)
+	if f.Unconfirmed || void || !whole {
 		e.Listeners.Publish(f.Job.ID, last)
+		encoded.Release()
 		return nil
 	}
 	settle = func() {} // confirm now owns the reservation
 	e.Holds.Hold(f.Job.ID)
 	e.waits.Go(func() {
 		defer e.Holds.Free(s.Job.ID) // uses s, because capturing f would move it to the heap for every job
+		defer encoded.Release()
 		e.confirm(ctx, s, place, last)
 	})
 	return nil
@@ -174,7 +183,9 @@ func (e *Ending) endWithoutWebhook(ctx context.Context, f Final, next job.State)
 	s := job.Snapshot{Job: f.Job, State: next}
 	e.recorded(ctx, f, s)
 	if e.Listeners.Listening(f.Job.ID) {
-		e.Listeners.Publish(f.Job.ID, events.Terminal(s, f.Payload))
+		last, encoded, _ := e.terminalEvent(&s, f.Payload)
+		e.Listeners.Publish(f.Job.ID, last)
+		encoded.Release()
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func TestSpilledBodyMovesAfterItsPayloadWasReleased(t *testing.T) {
 	if !w.prepareMove(t.Context(), q, err) || !bytes.Equal(q.Body, body) {
 		t.Fatalf("the call cannot move, or has %d bytes", len(q.Body))
 	}
-	w.spilled.Close()
+	w.spilled.Release()
 	Result{waiter: w}.Move(func() int { return 0 })
 	if onDisk := w.service.cfg.Payloads.DiskBytes(); onDisk != 0 || released != int64(len(body)) {
 		t.Errorf("%d bytes are on disk, and %d were released", onDisk, released)

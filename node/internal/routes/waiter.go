@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/traffic"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -47,7 +47,7 @@ type waiter struct {
 	replayed    bool                 // the response was read from the store
 	gaveUp      bool                 // the node has rejected the call, and keeps no job
 	endStream   func()               // set if the response counts as a standing stream
-	spilled     *payload.Spilled     // nil if the request's body is in memory
+	spilled     *tempfile.Body       // nil if the request's body is in memory
 
 	// waitlist.mu guards the following fields. Only the methods of relay.Observer write began, streamed and progress after
 	// register. They run one at a time, and so read those fields without the lock.

@@ -5,7 +5,6 @@ package payload
 import (
 	"context"
 	"errors"
-	"io"
 	"math"
 	"runtime"
 	"sync"
@@ -29,13 +28,12 @@ const smallBody = 16 << 10
 // in which the jobs finish. It is safe for concurrent use.
 type Holder struct {
 	store.Store
-	dir      string
+	files    *tempfile.Dir
 	diskFull func() bool
 	budget   int64
 	memory   *semaphore.Weighted // bodies in memory
 	storing  *semaphore.Weighted // bodies that Finish is storing
-	onDisk   atomic.Int64
-	garbage  atomic.Int64 // bytes spilled since the latest forced collection
+	garbage  atomic.Int64        // bytes spilled since the latest forced collection
 
 	mu   sync.Mutex
 	held map[string]payload // by the job's random idempotency key
@@ -46,8 +44,8 @@ type payload struct {
 	held    bool // false in the zero payload, which a job gets whose payload is lost
 	url     string
 	headers []job.Header
-	body    []byte   // nil if spilled is set
-	spilled *Spilled // nil if the body is in memory
+	body    []byte         // nil if spilled is set
+	spilled *tempfile.Body // nil if the body is in memory
 	size    int64
 }
 
@@ -58,17 +56,17 @@ func New(s store.Store, budget int64, dir string, diskFull func() bool) *Holder 
 		budget = math.MaxInt64
 	}
 	return &Holder{
-		Store: s, dir: dir, diskFull: diskFull, budget: budget,
+		Store: s, files: &tempfile.Dir{Path: dir}, diskFull: diskFull, budget: budget,
 		memory: semaphore.NewWeighted(budget), storing: semaphore.NewWeighted(budget), held: make(map[string]payload),
 	}
 }
 
 // DiskBytes returns the size of the temporary files.
-func (h *Holder) DiskBytes() int64 { return h.onDisk.Load() }
+func (h *Holder) DiskBytes() int64 { return h.files.Bytes() }
 
-// Hold moves the payload out of an attached request, and returns the body if it went to a file. The caller must close that, and
-// call Release unless the job is stored. The error is a fault.
-func (h *Holder) Hold(r *job.Request) (*Spilled, error) {
+// Hold moves the payload out of an attached request, and returns the body if it went to a file. The caller must release that, and
+// call the Holder's Release unless the job is stored. The error is a fault.
+func (h *Holder) Hold(r *job.Request) (*tempfile.Body, error) {
 	p := payload{held: true, url: r.URL, headers: r.Headers, body: r.Body, size: int64(len(r.Body))}
 	if p.size > smallBody && !h.memory.TryAcquire(p.size) {
 		if err := h.spill(&p); err != nil {
@@ -79,20 +77,16 @@ func (h *Holder) Hold(r *job.Request) (*Spilled, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.held[r.KeyName] = p
-	return p.spilled, nil
+	return p.spilled.Retain(), nil // the call may move to another node after its job was discarded
 }
 
 // spill moves a body to a temporary file.
 func (h *Holder) spill(p *payload) error {
-	file, err := tempfile.Create(h.dir)
+	file, err := h.files.Store(p.body)
 	if err != nil {
 		return err
 	}
-	if _, err := file.Write(p.body); err != nil {
-		return errors.Join(err, file.Close())
-	}
-	p.body, p.spilled = nil, &Spilled{file: file, size: p.size, onDisk: &h.onDisk}
-	h.onDisk.Add(p.size)
+	p.body, p.spilled = nil, file
 	if n := h.garbage.Add(p.size); n > h.budget && h.garbage.CompareAndSwap(n, 0) {
 		runtime.GC() // the runtime would let a burst of spilled bodies fill the whole memory limit
 	}
@@ -106,7 +100,7 @@ func (h *Holder) Release(r *job.Request) {
 	delete(h.held, r.KeyName)
 	h.mu.Unlock()
 	if p.spilled != nil {
-		p.spilled.Close()
+		p.spilled.Release()
 	} else if p.size > smallBody {
 		h.memory.Release(p.size)
 	}
@@ -128,7 +122,7 @@ func (h *Holder) Fill(c *dispatch.Call, r *job.Request) {
 		c.Method = ""
 	}
 	if c.URL, c.Headers, c.Body = p.url, p.headers, p.body; p.spilled != nil {
-		c.BodyReader = io.NewSectionReader(p.spilled.file, 0, p.size)
+		c.BodyReader = p.spilled.Reader()
 	}
 }
 

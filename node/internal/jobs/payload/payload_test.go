@@ -47,7 +47,7 @@ func hold(t *testing.T, h *payload.Holder) (j *job.Job, whole job.Request) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	spilled.Close()
+	spilled.Release()
 	return j, whole
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/signing"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/sendlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -138,6 +139,8 @@ func (p Payloads) Payload(ctx context.Context, id job.ID) ([]byte, error) {
 type WebhookSender struct {
 	Dispatcher *dispatch.Dispatcher
 	Signer     *signing.Signer
+	// Files keeps a large body while the receiver reads it.
+	Files *tempfile.Dir
 	// Timeout returns the attempt timeout for a receiver.
 	Timeout func(host string) time.Duration
 	// Confine returns the context for a call that has Confined set.
@@ -151,10 +154,16 @@ func (s *WebhookSender) Send(ctx context.Context, c webhook.Call) (reply webhook
 	}
 	origin := job.TargetOf(c.URL)
 	timeout := s.Timeout(job.Lane{Target: origin}.Host())
-	err := s.Signer.Deliver(ctx, signing.Delivery{Origin: origin, ID: c.ID, Body: c.Body}, func(signature []job.Header, body []byte) int {
-		out, signal := s.Dispatcher.Do(ctx, dispatch.Call{
-			Method: http.MethodPost, URL: c.URL, Headers: c.Headers, Extra: append(slices.Clip(c.Extra), signature...), Body: body, Timeout: timeout,
-		})
+	body := outgoing{files: s.Files, lease: dispatch.LeaseOf(ctx)}
+	defer func() { body.file.Release() }()
+	delivery := signing.Delivery{Origin: origin, ID: c.ID, Body: c.Body, Reload: func() ([]byte, error) { return body.reload(ctx) }}
+	c.Body = nil // so that it can be collected once it is in a file
+	err := s.Signer.Deliver(ctx, delivery, func(signature []job.Header, signed []byte) int {
+		call := dispatch.Call{
+			Method: http.MethodPost, URL: c.URL, Headers: c.Headers, Extra: append(slices.Clip(c.Extra), signature...), Timeout: timeout,
+		}
+		call.Body, call.BodyReader = body.keep(signed)
+		out, signal := s.Dispatcher.Do(ctx, call)
 		crashpoint.Reach(crashpoint.Delivered)
 		reply = webhook.Reply{
 			Status: out.Status, Class: out.Class, Header: out.Header, Body: out.Body, Unreachable: signal.Unreachable, NoSocket: out.NoSocket(),

@@ -68,6 +68,8 @@ type Delivery struct {
 	// ID is sent as webhook-id, and must not contain a dot. If it is empty, a random ID is sent.
 	ID   string
 	Body []byte
+	// Reload, if not nil, returns Body again for a second send. Deliver then keeps no reference to Body during the first.
+	Reload func() ([]byte, error)
 }
 
 // Deliver performs the handshake with the receiver if necessary, signs d and calls send, which returns the response status or 0.
@@ -81,11 +83,19 @@ func (s *Signer) Deliver(ctx context.Context, d Delivery, send func(headers []jo
 	if err != nil {
 		return err
 	}
+	if d.Reload != nil {
+		d.Body = nil
+	}
 	if !s.retryHandshake(d.Origin, r, send(headers, body)) {
 		return nil
 	}
 	if r = s.receiver(ctx, d.Origin); r.trust == nil {
 		return nil
+	}
+	if d.Reload != nil {
+		if d.Body, err = d.Reload(); err != nil {
+			return err
+		}
 	}
 	if headers, body, err = s.sign(d, r.trust); err == nil {
 		send(headers, body)
