@@ -18,6 +18,8 @@ import (
 type change struct {
 	ops []op
 	buf bytes.Buffer // the keys and values of ops
+	// parts are further writes. Their values are too large to copy, and must not be modified.
+	parts []write
 	// seqOffsets are the offsets in buf at which the committer writes an eight-byte sequence number. A change without offsets gets
 	// no sequence number. A change that queues several jobs needs one number for each job. seqBoundaries holds the indexes into
 	// seqOffsets at which the next number starts.
@@ -79,6 +81,9 @@ func (c *change) complete(err error) {
 	}
 	c.done <- err
 }
+
+// size returns the bytes that c writes, or slightly more.
+func (c *change) size() int { return c.buf.Len() + len(c.parts)*(partBytes+64) }
 
 func (c *change) add(kind pebble.InternalKeyKind, key, value []byte) {
 	from := c.buf.Len()

@@ -135,7 +135,7 @@ func (c *committer) take(buf []*change) (taken []*change, more, open bool) {
 	n, size := 0, 0
 	for n < len(c.queue) && n < maxBatchChanges && size < c.maxBatchBytes {
 		c.queue[n].queued = false
-		size += c.queue[n].buf.Len()
+		size += c.queue[n].size()
 		n++
 	}
 	taken = append(buf[:0], c.queue[:n]...)
@@ -219,7 +219,8 @@ func (c *committer) merge(changes []*change) (*pebble.Batch, error) {
 		for _, key := range ch.keys {
 			c.filter.add(key)
 		}
-		size += ch.buf.Len()
+		size += ch.size()
+		c.writes = append(c.writes, ch.parts...)
 		buf := ch.buf.Bytes()
 		for _, o := range ch.ops {
 			c.writes = append(c.writes, write{kind: o.kind, key: buf[o.from:o.mid], value: buf[o.mid:o.end]})

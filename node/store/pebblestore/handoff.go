@@ -74,11 +74,7 @@ func (s *Store) readHanded(ctx context.Context, id job.ID) (store.Handed, error)
 	}
 	var whole []byte
 	if now.State.Phase().Ended() {
-		var buf [1 + idLen]byte
-		err = s.get(appendID(buf[:0], kindPayload, id), func(value []byte) error {
-			whole = bytes.Clone(value)
-			return nil
-		})
+		whole, err = s.readPayload(id)
 	}
 	return store.NewHanded(now, whole), ignoreNotFound(err)
 }
@@ -259,7 +255,8 @@ func (s *Store) deleteOffered(ctx context.Context, peer string, work []store.Han
 		c.removeOrdered(j)
 		kinds := []byte{kindJob, kindState}
 		if h.Line() == job.Deliveries {
-			kinds = append(kinds, kindWebhook, kindPayload, kindFlushed)
+			kinds = append(kinds, kindWebhook, kindFlushed)
+			s.removePayload(c, id)
 		}
 		for _, kind := range kinds {
 			c.remove(appendID(buf[:0], kind, id))

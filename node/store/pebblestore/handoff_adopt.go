@@ -215,7 +215,7 @@ func (s *Store) adoptDelivery(c *change, h store.Handed) error {
 		c.stampRecord()
 	}
 	if h.Payload != nil {
-		c.set(appendID(nil, kindPayload, id), h.Payload)
+		c.setPayload(id, h.Payload)
 	}
 	return err
 }

@@ -176,15 +176,18 @@ func (s *Store) wantsCopy(j *job.Job) (bool, error) {
 func (s *Store) importJob(c *change, h store.Handed) error {
 	var buf [64]byte
 	id := h.Job.ID
+	keepsPayload := h.Payload != nil && h.Webhook.State.Owable()
 	if _, offered := s.offers.get(id); offered {
 		c.singleDelete(appendID(buf[:0], kindOffer, id))
 		c.remove(appendID(buf[:0], kindWebhook, id))
-		c.remove(appendID(buf[:0], kindPayload, id))
+		if !keepsPayload { // the writes of a change to one key have no order
+			s.removePayload(c, id)
+		}
 		c.removeOrdered(h.Job)
 	}
 	c.set(appendUser(buf[:0], h.Job.Request.UserID, id), nil)
-	if h.Payload != nil && h.Webhook.State.Owable() {
-		c.set(appendID(buf[:0], kindPayload, id), h.Payload)
+	if keepsPayload {
+		c.setPayload(id, h.Payload)
 	}
 	return errors.Join(
 		s.setRecord(c, appendID(buf[:0], kindJob, id), h.Job, 0),

@@ -177,7 +177,7 @@ func (s *Store) deleteJob(c *change, r *removal) error {
 		c.remove(appendID(buf[:0], kindFlushed, r.id))
 	}
 	if r.payload {
-		c.remove(appendID(buf[:0], kindPayload, r.id))
+		s.removePayload(c, r.id)
 	}
 	if r.moves == 0 {
 		return nil

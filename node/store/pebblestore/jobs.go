@@ -1,7 +1,6 @@
 package pebblestore
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -341,11 +340,7 @@ func (s *Store) Payload(ctx context.Context, id job.ID) (body []byte, err error)
 		return nil, err
 	}
 	defer leave()
-	var buf [1 + idLen]byte
-	err = s.get(appendID(buf[:0], kindPayload, id), func(value []byte) error {
-		body = bytes.Clone(value)
-		return nil
-	})
+	body, err = s.readPayload(id)
 	if !errors.Is(err, store.ErrNotFound) {
 		return body, err
 	}

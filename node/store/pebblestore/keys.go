@@ -22,7 +22,8 @@ const (
 	kindMeta     byte = 'm' // name -> number
 	kindOrdered  byte = 'n' // hash of user and order key, job.Job.OrderSeq, id -> execute_after
 	kindOverride byte = 'o' // host -> override
-	kindPayload  byte = 'p' // id -> full response body
+	kindPayload  byte = 'p' // id -> full response body of up to partBytes
+	kindParts    byte = 'P' // id -> length of a larger one; id, offset -> one of its parts
 	kindState    byte = 's' // id -> state; absent until an attempt has ended
 	kindDeadline byte = 't' // ms, id -> nothing
 	kindUser     byte = 'u' // user hash, id -> nothing

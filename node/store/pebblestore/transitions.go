@@ -183,7 +183,7 @@ func (s *Store) setFinalState(c *change, f store.Finish, lane job.Lane) error {
 	id, next := f.Job.ID, f.Next
 	next.Order, next.DueAt = 0, 0
 	if next.Result != nil {
-		c.buf.Grow(len(next.Result.Body) + len(f.Payload) + spareBytes)
+		c.buf.Grow(len(next.Result.Body) + min(len(f.Payload), partBytes) + spareBytes)
 	}
 	if err := s.setRecord(c, appendID(buf[:0], kindState, id), &next, 0); err != nil {
 		return err
@@ -194,7 +194,7 @@ func (s *Store) setFinalState(c *change, f store.Finish, lane job.Lane) error {
 	c.stampRecord()
 	c.enqueue(job.Deliveries, lane, id)
 	if f.Payload != nil {
-		c.set(appendID(buf[:0], kindPayload, id), f.Payload)
+		c.setPayload(id, f.Payload)
 	}
 	return nil
 }

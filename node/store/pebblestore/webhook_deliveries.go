@@ -61,7 +61,7 @@ func (s *Store) dequeueDelivery(c *change, id job.ID, keepPayload bool) (int64, 
 	if at, known := s.queuedWebhooks.get(id); known {
 		c.dequeue(job.Deliveries, at.entry.Lane, at.entry.Order)
 		if at.payload && !keepPayload {
-			c.remove(appendID(buf[:0], kindPayload, id))
+			s.removePayload(c, id)
 		}
 		return at.expiresAt, nil
 	}
@@ -73,8 +73,8 @@ func (s *Store) dequeueDelivery(c *change, id job.ID, keepPayload bool) (int64, 
 		return 0, store.ErrStale
 	}
 	c.remove(appendID(buf[:0], kindWebhook, id))
-	if !keepPayload {
-		c.remove(appendID(buf[:0], kindPayload, id))
+	if whole := now.State.Result != nil && !now.State.Result.Truncated; !keepPayload && !whole {
+		s.removePayload(c, id)
 	}
 	if now.Webhook.DueAt != 0 {
 		c.singleDelete(appendDue(buf[:0], now.Webhook.DueAt, byte(store.DueDelivery), id))
