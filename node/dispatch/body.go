@@ -139,6 +139,9 @@ func (r *bodyReader) load(keep int64) ([]byte, error) {
 	if r.truncated && keep >= 0 && keep < size {
 		size = keep + 1
 	}
+	if r.file != nil && r.file.Append(r.buf) == nil {
+		r.buf = nil // a thousand bodies may wait for memory
+	}
 	body := r.buf
 	if r.file != nil {
 		if size > tempfile.SmallBytes+1 && r.lease.Take(r.ctx, size) != nil {

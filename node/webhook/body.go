@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/go-json-experiment/json"
@@ -29,12 +30,21 @@ type (
 // Body returns the webhook body for a finished job, as one line of JSON. If the response body in s is truncated, the caller may
 // pass the complete body as payload. Otherwise payload is nil. The output is deterministic.
 func Body(s job.Snapshot, payload []byte) ([]byte, error) {
-	b, err := json.Marshal(message(s, payload),
-		jsontext.EscapeForHTML(true), jsontext.EscapeForJS(true), jsontext.AllowInvalidUTF8(true))
+	b, err := marshal(message(s, payload), len(payload))
 	if err != nil {
 		return nil, fmt.Errorf("encode webhook body: %w", err)
 	}
 	return b, nil
+}
+
+// marshal encodes a message with a payload of the given size, which is 0 if the stored result is whole.
+func marshal(v any, size int) ([]byte, error) {
+	if size == 0 {
+		return json.Marshal(v, jsontext.EscapeForHTML(true), jsontext.EscapeForJS(true), jsontext.AllowInvalidUTF8(true))
+	}
+	out := bytes.NewBuffer(make([]byte, 0, size+size/2)) // Marshal would copy its buffer
+	err := json.MarshalWrite(out, v, jsontext.EscapeForHTML(true), jsontext.EscapeForJS(true), jsontext.AllowInvalidUTF8(true))
+	return out.Bytes(), err
 }
 
 func message(s job.Snapshot, payload []byte) any {

@@ -74,6 +74,7 @@ type Store struct {
 	logs              *purge.LogFS // the layer between Pebble and volume
 	wal               *walSyncer
 	committer         *committer
+	largeWrite        chan struct{} // a one-slot semaphore; see beginLargeWrite
 	filter            *keyFilter
 	keyLocks          *keyedMutex[job.KeyHash]
 	jobLocks          *keyedMutex[job.ID]
@@ -195,6 +196,7 @@ func (s *Store) openDatabase(ctx context.Context, o Options) error {
 		return err
 	}
 	s.volume.running.Store(true)
+	s.largeWrite = make(chan struct{}, 1)
 	inTime := context.AfterFunc(ctx, s.volume.abortOpen)
 	s.committer = &committer{
 		db: s.db, wal: s.wal, volume: s.volume, filter: s.filter, purges: purge.NewSchedule(),

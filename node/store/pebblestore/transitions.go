@@ -140,6 +140,12 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 	if hasWebhook {
 		lane = f.Job.WebhookLane()
 	}
+	if hasWebhook && len(f.Payload) > partBytes {
+		if err := s.beginLargeWrite(ctx); err != nil {
+			return job.Entry{}, err
+		}
+		defer s.endLargeWrite()
+	}
 	order, err := s.lockAndCommit(ctx, id, func(c *change) (func(job.Order), error) {
 		open, isOpen := s.attempts.get(id)
 		if err := s.dequeueJob(c, f, open, isOpen); err != nil {
