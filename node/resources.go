@@ -17,7 +17,7 @@ import (
 )
 
 // Each memory budget for large bodies is the memory limit divided by one of these numbers. They allow for copies. A response
-// is in memory once while it is read and again in the batch that stores it. A webhook payload is also copied as text and
+// is in memory once after it has arrived and again in the batch that stores it. A webhook payload is also copied as text and
 // into the JSON that is sent. A relayed response and the request of an attached job are in memory once.
 const (
 	responseMemoryDivisor = 8

@@ -90,6 +90,8 @@ func work() []struct {
 		{"/flaky", "/flaky", true},
 		{"/fast", "/fast", true},
 		{"/slow", "/fast", true},
+		{largePath, "/slow", false},
+		{largePath, "/flaky", true},
 	}
 }
 

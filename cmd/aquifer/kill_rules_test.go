@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -80,8 +81,18 @@ func (h *history) badEnd() (list []string) {
 	if h.job.Status != job.Completed || h.job.Result == nil {
 		return []string{fmt.Sprintf("ended as %s %q", h.job.Status, h.job.Reason)}
 	}
-	if body, err := h.job.Result.Bytes(); err != nil || string(body) != string(h.Body) {
-		list = append(list, fmt.Sprintf("result %q (%v)", body, err))
+	want := h.Body
+	if strings.HasSuffix(h.URL, largePath) {
+		want = largeResponse(h.Body)
+		for _, d := range h.deliveries {
+			if !strings.Contains(d.body, `"body":"`+string(want)+`"`) {
+				list = append(list, fmt.Sprintf("a webhook of %d bytes lacks the whole response", len(d.body)))
+			}
+		}
+		want = want[:64<<10]
+	}
+	if body, err := h.job.Result.Bytes(); err != nil || string(body) != string(want) {
+		list = append(list, fmt.Sprintf("result %.100q (%v)", body, err))
 	}
 	if n := h.crashed(); n > h.kills {
 		list = append(list, fmt.Sprintf("%d attempts crashed in %d kills", n, h.kills))

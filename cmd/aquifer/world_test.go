@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -85,8 +86,16 @@ func (w *world) serve(rw http.ResponseWriter, r *http.Request, c *call, id strin
 	}
 	rw.Header().Set("Content-Type", "text/plain")
 	rw.WriteHeader(c.status)
+	if !delivery && r.URL.Path == largePath {
+		body = largeResponse(body)
+	}
 	_, _ = rw.Write(body)
 }
+
+// largePath makes the target respond with more than a node keeps in memory, or in one value of its store.
+const largePath = "/large"
+
+func largeResponse(request []byte) []byte { return bytes.Repeat(request, 600_000/len(request)) }
 
 func (w *world) note(path string, c *call, id string, delivery bool) func(*http.Request, bool) {
 	w.mu.Lock()

@@ -29,7 +29,7 @@ func NewRoom(bytes int64, reg prometheus.Registerer) *Room {
 		size: bytes,
 		reserved: auto.NewGauge(prometheus.GaugeOpts{
 			Name: "aquifer_large_bodies_bytes",
-			Help: "Memory reserved for responses over 64 KiB that are being read, recorded or delivered.",
+			Help: "Memory reserved for responses over 64 KiB that are being recorded or delivered, or have no room on disk.",
 		}),
 		waiting: auto.NewGauge(prometheus.GaugeOpts{
 			Name: "aquifer_large_bodies_waiting",

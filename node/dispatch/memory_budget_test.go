@@ -3,7 +3,6 @@ package dispatch
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -20,7 +19,6 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/aquifer-fleet/aquifer/node/egress"
-	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
@@ -61,7 +59,7 @@ func TestLargeResponsesWaitForMemory(t *testing.T) {
 		const size = 2 << 20
 		var requests atomic.Int64
 		d := dispatcher(t, piped(size, &requests), 16<<20)
-		room := NewRoom(2*size+2, nil)
+		room := NewRoom(size+1, nil)
 		first := room.Lease(t.Context())
 		if o, _ := ask(d, first, 0); len(o.Body) != size {
 			t.Fatalf("first: %+v", o)
@@ -93,7 +91,7 @@ func TestResponsesThatNeedNoReservation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		room := NewRoom(2, nil)
 		all := room.Lease(t.Context())
-		if err := errors.Join(all.Take(all, 1), all.Take(all, egress.ModestBody+1)); err != nil {
+		if err := all.Take(all, 2); err != nil {
 			t.Fatal(err)
 		}
 		defer all.End()
@@ -109,35 +107,6 @@ func TestResponsesThatNeedNoReservation(t *testing.T) {
 	})
 }
 
-// The attempt's timeout and a shutdown both end the wait for memory. The target is not blamed.
-func TestWaitForMemoryEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var requests atomic.Int64
-		d := dispatcher(t, piped(200_000, &requests), 0)
-		room := NewRoom(2, nil)
-		other := room.Lease(t.Context())
-		if err := other.Take(other, 1); err != nil {
-			t.Fatal(err)
-		}
-		o, s := ask(d, room.Lease(t.Context()), 5*time.Second)
-		if o.Class != job.Timeout || !o.MaybeExecuted || o.Took != 5*time.Second || !o.Retryable() || s != (pace.Signal{}) {
-			t.Errorf("timeout: %+v, %+v", o, s)
-		}
-		if want := "no memory available for the response within 5s"; o.Reason() != want {
-			t.Errorf("because %q, want %q", o.Reason(), want)
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		stopped, stop := context.WithCancel(t.Context())
-		context.AfterFunc(ctx, stop)
-		if o, _ = ask(d, room.Lease(stopped), 0); !o.Canceled() || !o.MaybeExecuted || o.Took != time.Second {
-			t.Errorf("stop: %+v", o)
-		}
-		other.End()
-		empty(t, room)
-	})
-}
-
 // Under any load the budget is never exceeded, every lease gets its memory, and everything is released in the end.
 func TestMemoryBudgetUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -148,7 +117,7 @@ func TestMemoryBudgetUnderLoad(t *testing.T) {
 				r := rand.New(rand.NewPCG(uint64(n), 1))
 				l := room.Lease(t.Context())
 				defer l.End()
-				for _, want := range []int64{r.Int64N(egress.ModestBody), egress.ModestBody, r.Int64N(16 << 20), 16 << 20} {
+				for _, want := range []int64{r.Int64N(1 << 20), 1 << 20, r.Int64N(16 << 20), 16 << 20} {
 					if err := l.Take(l, want); err != nil {
 						t.Error(err)
 					}
@@ -171,7 +140,7 @@ func empty(t *testing.T, r *Room) {
 	if taken, waiting := value(t, r.reserved), value(t, r.waiting); taken != 0 || waiting != 0 {
 		t.Errorf("%v bytes are taken, %v wait", taken, waiting)
 	}
-	if !r.modest.TryAcquire(r.modest.size) || !r.large.TryAcquire(r.large.size) {
+	if !r.free.TryAcquire(r.size) {
 		t.Error("memory is still reserved")
 	}
 }

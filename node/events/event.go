@@ -15,7 +15,7 @@ type Event struct {
 	// event, so a client that resumes from it misses nothing.
 	Seq  int
 	Name string
-	Data any // one of the structs of this package whose name ends in Data
+	Data any // one of the structs of this package whose name ends in Data; within a node, also the JSON of a large result
 }
 
 // ID returns the event's ID as it appears in a stream and in Last-Event-ID.

@@ -13,7 +13,12 @@ import (
 )
 
 // JSON encodes the event's data on one line, with keys in alphabetical order and HTML characters escaped.
-func (e Event) JSON() ([]byte, error) { return e.marshal(e.Data) }
+func (e Event) JSON() ([]byte, error) {
+	if encoded := e.encoded(); encoded != nil {
+		return encoded.Bytes()
+	}
+	return e.marshal(e.Data)
+}
 
 func (e Event) marshal(v any) ([]byte, error) {
 	// A reason may quote invalid UTF-8 from a remote server, which must not break the stream.

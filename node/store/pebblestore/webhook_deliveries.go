@@ -73,8 +73,12 @@ func (s *Store) dequeueDelivery(c *change, id job.ID, keepPayload bool) (int64, 
 		return 0, store.ErrStale
 	}
 	c.remove(appendID(buf[:0], kindWebhook, id))
-	if whole := now.State.Result != nil && !now.State.Result.Truncated; !keepPayload && !whole {
+	switch result := now.State.Result; {
+	case keepPayload:
+	case result != nil && result.Truncated:
 		s.removePayload(c, id)
+	default: // saves a small job the lookup of parts
+		c.remove(appendID(buf[:0], kindPayload, id))
 	}
 	if now.Webhook.DueAt != 0 {
 		c.singleDelete(appendDue(buf[:0], now.Webhook.DueAt, byte(store.DueDelivery), id))

@@ -37,7 +37,7 @@ func adoptAll(h *harness) {
 		}
 		body, err := h.s.Payload(h.ctx, all["owed with a payload"].Job.ID)
 		h.ok(err)
-		h.equal(string(body), "whole body")
+		h.equal(string(body), largePayload())
 		h.checkPlaces()
 		h.reopen()
 	}

@@ -2,6 +2,7 @@ package storetest
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -51,7 +52,7 @@ func (h *harness) everyKind() map[string]*work {
 	w = h.add()
 	h.begin(w)
 	f := w.completion()
-	f.Payload = []byte("whole body")
+	f.Payload = []byte(largePayload())
 	f.Next.Result.Truncated = true
 	_, err = h.s.Finish(h.ctx, f)
 	h.ok(err)
@@ -160,3 +161,6 @@ func (h *harness) nothingWaits() {
 	h.equal(len(due), 0)
 	h.equal(len(h.unfinished()), 0)
 }
+
+// largePayload returns a response body that a store may have to split.
+func largePayload() string { return strings.Repeat("whole body ", 30_000) }

@@ -27,7 +27,7 @@ func offerAll(h *harness) {
 		}
 		h.reopen()
 	}
-	h.equal(string(h.offers()[all["owed with a payload"].ID].Payload), "whole body")
+	h.equal(string(h.offers()[all["owed with a payload"].ID].Payload), largePayload())
 }
 
 // expectStale checks that the store rejects every transition of an offered job.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
@@ -21,61 +20,6 @@ import (
 func narrow(c *node.Config) {
 	c.MemoryLimitMB, c.MaxResponseBytes = 8000, 1<<30
 	c.ShutdownTimeoutSeconds = 10
-}
-
-// submitHog submits a job to a new target that announces a huge response and sends only its start.
-func submitHog(s *fixture.Stage) (*nodetest.Server, string) {
-	s.T.Helper()
-	hog := s.Fleet.Target("hog.test")
-	hog.Reply(nodetest.Text(strings.Repeat("x", 200_000)).Announce(1 << 40).HangAfter(150_000))
-	id := s.Submit(fixture.To(hog.URL("/")), fixture.Timeout(time.Minute))
-	s.Until(time.Second, "memory taken", func() bool { return s.Node.Gauge("aquifer_large_bodies_bytes") > 0 })
-	return hog, id
-}
-
-// A response that exceeds the free memory budget waits, and is neither failed nor retried. Small responses overtake it.
-func TestLargeResponseWaitsForMemory(t *testing.T) {
-	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		hog, first := submitHog(s)
-		body := strings.Repeat("y", egress.ModestBody)
-		s.Target.Reply(nodetest.Text(body))
-		start := time.Now()
-		second := s.Submit()
-		s.Until(time.Second, "waiting", func() bool { return s.Node.Gauge("aquifer_large_bodies_waiting") == 1 })
-		fixture.WantStory(t, s.Settled(s.Submit(fixture.To(s.Fleet.Target("small.test").URL("/")))), "completed 200: 200; delivered after 1")
-		if waited := time.Since(start); waited > 10*time.Second {
-			t.Errorf("a small response waited for %v", waited)
-		}
-		hog.Reply(nodetest.Text("done"))
-		fixture.WantStory(t, s.Settled(second), "completed 200: 200; delivered after 1")
-		fixture.WantStory(t, s.Settled(first), "completed 200: timeout 200; delivered after 1")
-		if n := len(s.Target.Requests()); n != 1 {
-			t.Errorf("the target was asked %d times", n)
-		}
-		if d := s.Receiver.Of(second); len(d) != 1 || string(d[0].Message.Bytes()) != body {
-			t.Errorf("%d deliveries", len(d))
-		}
-	}, narrow)
-}
-
-// A shutdown does not wait for the memory budget.
-func TestStopWhileAResponseWaitsForMemory(t *testing.T) {
-	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		hog, first := submitHog(s)
-		s.Target.Reply(nodetest.Text(strings.Repeat("y", egress.ModestBody)))
-		second := s.Submit()
-		s.Until(time.Second, "waiting", func() bool { return s.Node.Gauge("aquifer_large_bodies_waiting") == 1 })
-		s.Node.KeepsWork = true
-		if took := s.Node.Stop(); took > 10*time.Second {
-			t.Errorf("stopping took %v", took)
-		}
-		s.Node.KeepsWork = false
-		hog.Reply(nodetest.Text("done"))
-		s.Node.Start()
-		for _, id := range []string{first, second} {
-			fixture.WantStory(t, s.Settled(id), "completed 200: crashed_worker 200; delivered after 1")
-		}
-	}, narrow)
 }
 
 // playTight is Play with a memory limit that fits one 13 MB payload at a time. The limit counts all memory of the process, also
