@@ -97,7 +97,8 @@ func (w *storageWiring) newGate() *admit.Gate {
 // addBodyFiles adds the files of large bodies. They count toward the store's limit, which stops only new jobs. Like the
 // spool, they leave three quarters of the free space to the store.
 func (w *storageWiring) addBodyFiles() {
-	w.bodies = &tempfile.Dir{Path: w.tempDir(), MayGrow: func(total int64) bool {
+	const writers = 2 // a write only copies to the page cache
+	w.bodies = &tempfile.Dir{Path: w.tempDir(), Writers: make(chan struct{}, writers), MayGrow: func(total int64) bool {
 		free, _, err := w.diskSpace()
 		return err != nil || 3*total < free
 	}}

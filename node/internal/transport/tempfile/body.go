@@ -27,6 +27,9 @@ type Dir struct {
 	Path string
 	// MayGrow reports whether files of this total size may grow. It may be nil.
 	MayGrow func(total int64) bool
+	// Writers, if not nil, is a semaphore for writes. Without it, a thousand downloads take a thread each, and their
+	// goroutines keep all others from running.
+	Writers chan struct{}
 
 	bytes, files atomic.Int64
 }
@@ -79,6 +82,10 @@ func InMemory(content []byte, free func()) *Body {
 
 // Append adds p to a body from Store. After an error the body is unchanged.
 func (b *Body) Append(p []byte) error {
+	if writers := b.dir.Writers; writers != nil {
+		writers <- struct{}{}
+		defer func() { <-writers }()
+	}
 	n := int64(len(p))
 	checkDue := b.size == 0 || b.size/checkBytes != (b.size+n)/checkBytes
 	if checkDue && b.dir.MayGrow != nil && !b.dir.MayGrow(b.dir.Bytes()+n) {
