@@ -93,7 +93,7 @@ func (r *bodyReader) makeRoom(most int64) bool {
 		}
 	case r.spill():
 		return true
-	case !r.lease.tryTake(next) && !r.await(rest): // after one wait for all of the rest, no body needs another
+	case !r.lease.tryTake(next) && !r.await(most): // with its largest size reserved, a body needs no second wait
 		return false
 	}
 	r.buf = append(make([]byte, 0, next), r.buf...)

@@ -188,3 +188,23 @@ func TestRelayedResponseWithoutRoomReachesItsClientWhole(t *testing.T) {
 		}
 	})
 }
+
+// A second wait would leave the buffered body outside the budget, and every other body could then do the same.
+func TestBodyWithoutDiskWaitsForMemoryOnlyOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 6 << 20
+		d := &Dispatcher{limit: size, files: diskOf(t, 1<<20)}
+		lease := occupied(t, time.Second)
+		next := lease.budget.Lease(t.Context())
+		time.AfterFunc(2*time.Second, func() {
+			if next.Take(next, size) == nil {
+				time.AfterFunc(time.Hour, next.End)
+			}
+		})
+		o, _ := d.Do(lease, callFor(text(size), 2*time.Second))
+		if len(o.Body) != size || lease.waits != 1 {
+			t.Errorf("%d bytes after %d waits, %v", len(o.Body), lease.waits, o.Err)
+		}
+		lease.End()
+	})
+}
