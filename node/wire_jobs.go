@@ -259,7 +259,9 @@ func (w *jobWiring) newJobRunner() *runner.Jobs {
 	w.clients = w.newRelay()
 	w.completion.Files = w.storage.bodies
 	w.completion.Memory = w.clients.Budget
-	sender := dispatch.New(dispatch.Config{Client: w.transport.egress, MaxResponseBytes: w.cfg.MaxResponseBytes, Files: w.storage.bodies})
+	sender := dispatch.New(dispatch.Config{
+		Client: w.transport.egress, MaxResponseBytes: w.cfg.MaxResponseBytes, Files: w.storage.bodies,
+	})
 	attempts := worker.New(worker.Config{
 		Store: w.records, Record: w.storage.store.Record, Pools: w.pool.registry, Payloads: w.payloads, Clients: w.clients, Isolation: w.models.isolation,
 		Ending: w.completion, Wake: w.wakeScheduler, StoreRest: w.batches.storeRest, ReserveResult: w.batches.reserveResult, NodeID: w.cfg.NodeID,

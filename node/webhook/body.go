@@ -43,7 +43,8 @@ func marshal(v any, size int) ([]byte, error) {
 		return json.Marshal(v, jsontext.EscapeForHTML(true), jsontext.EscapeForJS(true), jsontext.AllowInvalidUTF8(true))
 	}
 	out := bytes.NewBuffer(make([]byte, 0, size+size/2)) // Marshal would copy its buffer
-	err := json.MarshalWrite(out, v, jsontext.EscapeForHTML(true), jsontext.EscapeForJS(true), jsontext.AllowInvalidUTF8(true))
+	err := json.MarshalWrite(out, v,
+		jsontext.EscapeForHTML(true), jsontext.EscapeForJS(true), jsontext.AllowInvalidUTF8(true))
 	return out.Bytes(), err
 }
 

@@ -80,7 +80,8 @@ func describeKey(key []byte) (what string, id job.ID) {
 		kindMeta: "setting", kindPayload: "response body", kindState: "state", kindDeadline: "deadline", kindUser: "user index",
 		kindWebhook: "delivery", kindExpiry: "expiry entry", kindLedger: "ledger entry", kindFlushed: "flushed job",
 		kindOffer: "offer", kindOverride: "target override", kindTombstone: "handoff tombstone",
-		kindPin: "redirect pin", kindPinExpiry: "expiry of a redirect pin", kindOrdered: "order key entry", kindParts: "response body",
+		kindPin: "redirect pin", kindPinExpiry: "expiry of a redirect pin", kindOrdered: "order key entry",
+		kindParts: "response body",
 	}
 	what = names[key[0]]
 	switch key[0] {

@@ -64,8 +64,8 @@ func New(s store.Store, budget int64, dir string, diskFull func() bool) *Holder 
 // DiskBytes returns the size of the temporary files.
 func (h *Holder) DiskBytes() int64 { return h.files.Bytes() }
 
-// Hold moves the payload out of an attached request, and returns the body if it went to a file. The caller must release that, and
-// call the Holder's Release unless the job is stored. The error is a fault.
+// Hold moves the payload out of an attached request, and returns the body if it went to a file. The caller must release
+// that, and call the Holder's Release unless the job is stored. The error is a fault.
 func (h *Holder) Hold(r *job.Request) (*tempfile.Body, error) {
 	p := payload{held: true, url: r.URL, headers: r.Headers, body: r.Body, size: int64(len(r.Body))}
 	if p.size > smallBody && !h.memory.TryAcquire(p.size) {

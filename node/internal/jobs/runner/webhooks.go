@@ -156,11 +156,13 @@ func (s *WebhookSender) Send(ctx context.Context, c webhook.Call) (reply webhook
 	timeout := s.Timeout(job.Lane{Target: origin}.Host())
 	body := outgoing{files: s.Files, lease: dispatch.LeaseOf(ctx)}
 	defer func() { body.file.Release() }()
-	delivery := signing.Delivery{Origin: origin, ID: c.ID, Body: c.Body, Reload: func() ([]byte, error) { return body.reload(ctx) }}
+	delivery := signing.Delivery{Origin: origin, ID: c.ID, Body: c.Body}
+	delivery.Reload = func() ([]byte, error) { return body.reload(ctx) }
 	c.Body = nil // so that it can be collected once it is in a file
 	err := s.Signer.Deliver(ctx, delivery, func(signature []job.Header, signed []byte) int {
 		call := dispatch.Call{
-			Method: http.MethodPost, URL: c.URL, Headers: c.Headers, Extra: append(slices.Clip(c.Extra), signature...), Timeout: timeout,
+			Method: http.MethodPost, URL: c.URL, Timeout: timeout,
+			Headers: c.Headers, Extra: append(slices.Clip(c.Extra), signature...),
 		}
 		call.Body, call.BodyReader = body.keep(signed)
 		out, signal := s.Dispatcher.Do(ctx, call)

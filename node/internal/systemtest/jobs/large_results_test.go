@@ -59,7 +59,8 @@ func TestLargeEventWaitsOnDiskUntilItsLastReaderEnds(t *testing.T) {
 		quitter := s.Open(id)
 		reader := s.Open(id)
 		defer reader.Close()
-		observe, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, s.Node.URL()+"/jobs/"+id+"/stream?observe=true", nil)
+		url := s.Node.URL() + "/jobs/" + id + "/stream?observe=true"
+		observe, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 		resp, err := s.Transport("observer.test").RoundTrip(observe)
 		if err != nil {
 			t.Fatal(err)
