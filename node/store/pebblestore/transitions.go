@@ -140,6 +140,12 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 	if hasWebhook {
 		lane = f.Job.WebhookLane()
 	}
+	if hasWebhook && len(f.Payload) > partBytes {
+		if err := s.beginLargeWrite(ctx); err != nil {
+			return job.Entry{}, err
+		}
+		defer s.endLargeWrite()
+	}
 	order, err := s.lockAndCommit(ctx, id, func(c *change) (func(job.Order), error) {
 		open, isOpen := s.attempts.get(id)
 		if err := s.dequeueJob(c, f, open, isOpen); err != nil {
@@ -183,7 +189,7 @@ func (s *Store) setFinalState(c *change, f store.Finish, lane job.Lane) error {
 	id, next := f.Job.ID, f.Next
 	next.Order, next.DueAt = 0, 0
 	if next.Result != nil {
-		c.buf.Grow(len(next.Result.Body) + len(f.Payload) + spareBytes)
+		c.buf.Grow(len(next.Result.Body) + min(len(f.Payload), partBytes) + spareBytes)
 	}
 	if err := s.setRecord(c, appendID(buf[:0], kindState, id), &next, 0); err != nil {
 		return err
@@ -194,7 +200,7 @@ func (s *Store) setFinalState(c *change, f store.Finish, lane job.Lane) error {
 	c.stampRecord()
 	c.enqueue(job.Deliveries, lane, id)
 	if f.Payload != nil {
-		c.set(appendID(buf[:0], kindPayload, id), f.Payload)
+		c.setPayload(id, f.Payload)
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func (s *Store) dequeueDelivery(c *change, id job.ID, keepPayload bool) (int64, 
 	if at, known := s.queuedWebhooks.get(id); known {
 		c.dequeue(job.Deliveries, at.entry.Lane, at.entry.Order)
 		if at.payload && !keepPayload {
-			c.remove(appendID(buf[:0], kindPayload, id))
+			s.removePayload(c, id)
 		}
 		return at.expiresAt, nil
 	}
@@ -73,7 +73,11 @@ func (s *Store) dequeueDelivery(c *change, id job.ID, keepPayload bool) (int64, 
 		return 0, store.ErrStale
 	}
 	c.remove(appendID(buf[:0], kindWebhook, id))
-	if !keepPayload {
+	switch result := now.State.Result; {
+	case keepPayload:
+	case result != nil && result.Truncated:
+		s.removePayload(c, id)
+	default: // saves a small job the lookup of parts
 		c.remove(appendID(buf[:0], kindPayload, id))
 	}
 	if now.Webhook.DueAt != 0 {
