@@ -84,7 +84,7 @@ type reloadSource struct {
 func (l *reloader) reloadSources(o reloadOptions) []reloadSource {
 	return []reloadSource{
 		{sourceCertificate, l.cfg.TLS.enabled(), func() ([]settings.Warning, error) { return nil, l.loadCertificate() }},
-		{sourceAuthorities, l.authorities.configured(), func() ([]settings.Warning, error) { return nil, l.loadAuthorities() }},
+		{sourceAuthorities, l.authorities.configured(), l.loadAuthorities},
 		{sourceTokens, l.cfg.Auth.hasFiles(), l.reloadTokens},
 		{sourceConfig, l.cfg.ConfigPath != "", func() ([]settings.Warning, error) { return l.reloadTargets(o) }},
 	}

@@ -34,29 +34,36 @@ func (e *env) valkeyTarget(url string) link.Target {
 }
 
 // loadAuthorities reads the authorities for new connections. An invalid file keeps its previous ones. The caller holds l.mu.
-func (l *reloader) loadAuthorities() error {
+//
+// A file that has never been valid only gets a warning, because other programs tolerate a stale SSL_CERT_FILE too. Connections then
+// trust what Go or package link can read of it.
+func (l *reloader) loadAuthorities() ([]settings.Warning, error) {
 	var r settings.Report
 	load := func(setting string, file *cafile.File) {
 		if file == nil {
 			return
 		}
 		changed, err := file.Load()
-		r.AddError(setting, err)
+		if err != nil && file.Pool() == nil {
+			r.Warnf(setting, "%v", err)
+		} else {
+			r.AddError(setting, err)
+		}
 		if changed {
 			l.deps.Logger.Info("loaded the certificate authorities", "file", file.Path)
 		}
 	}
 	load("SSL_CERT_FILE", l.authorities.system)
 	load("AQUIFER_VALKEY_CA_FILE", l.authorities.valkey)
-	return errorOf(r)
+	return r.Warnings, errorOf(r)
 }
 
-// loadFirstAuthorities reads the authorities at the start. An invalid file does not stop the node, because other programs tolerate
-// a stale SSL_CERT_FILE too. Connections then trust what Go or package link can read of it.
+// loadFirstAuthorities reads the authorities at the start.
 func (l *reloader) loadFirstAuthorities() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.loadAuthorities(); err != nil {
-		l.deps.Logger.Warn("a file of certificate authorities is invalid", "error", err)
+	warnings, _ := l.loadAuthorities() // no file has been valid yet, so there is no error
+	for _, w := range warnings {
+		l.deps.Logger.Warn("a file of certificate authorities is invalid", "setting", w.Name, "error", w.Text)
 	}
 }

@@ -45,6 +45,9 @@ func TestReloadReportsAnInvalidFileOfAuthorities(t *testing.T) {
 func TestNodeStartsWithAnInvalidSSLCertFile(t *testing.T) {
 	path := catest.File(t, "")
 	n := runWith(t, "SSL_CERT_FILE="+path, "SSL_CERT_DIR="+t.TempDir())
+	if got, err := n.Client().Reload(t.Context()); err != nil || len(got.Warnings) != 1 || !strings.Contains(got.Warnings[0], path) {
+		t.Errorf("a reload returns %+v, %v; want a warning", got, err)
+	}
 	a := catest.New(t)
 	if err := reloadWith(t, n, path, a.PEM); err != nil || !trustsOnly(instanceOf(n).authorities.system, a) {
 		t.Errorf("the repaired file is not in effect: %v", err)

@@ -56,7 +56,10 @@ func (l *reloader) watchCertificate(ctx context.Context) error {
 
 // watchAuthorities does the same for the certificate authorities.
 func (l *reloader) watchAuthorities(ctx context.Context) error {
-	return l.watch(ctx, sourceAuthorities, l.loadAuthorities)
+	return l.watch(ctx, sourceAuthorities, func() error {
+		_, err := l.loadAuthorities() // the start has logged the warnings
+		return err
+	})
 }
 
 // watch calls renew at each interval, and records a failure that lasts.

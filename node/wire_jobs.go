@@ -240,6 +240,7 @@ func (w *jobWiring) newCompletion() *worker.Ending {
 	}
 	c.Calls, c.Finished = w.telemetry.calls, w.jobFinished
 	c.WaitReason = w.longestWaitReason
+	c.Files = w.storage.bodies
 	if o := w.observer(); o != nil {
 		c.Dispatched, c.Finished = o.dispatched, func(s job.Snapshot) { w.jobFinished(s); o.ended(s) }
 	}
@@ -257,8 +258,6 @@ func (w *jobWiring) jobFinished(s job.Snapshot) {
 
 func (w *jobWiring) newJobRunner() *runner.Jobs {
 	w.clients = w.newRelay()
-	w.completion.Files = w.storage.bodies
-	w.completion.Memory = w.clients.Budget
 	sender := dispatch.New(dispatch.Config{
 		Client: w.transport.egress, MaxResponseBytes: w.cfg.MaxResponseBytes, Files: w.storage.bodies,
 	})

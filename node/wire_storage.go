@@ -12,6 +12,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/backup"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -103,9 +104,16 @@ func (w *storageWiring) newGate() *admit.Gate {
 // spool, they leave three quarters of the free space to the store.
 func (w *storageWiring) addBodyFiles() {
 	const writers = 2 // a write only copies to the page cache
+	var fullLog ratelog.Limiter
 	w.bodies = &tempfile.Dir{Path: w.tempDir(), Writers: make(chan struct{}, writers), MayGrow: func(total int64) bool {
 		free, _, err := w.diskSpace()
-		return err != nil || 3*total < free
+		if err != nil || 3*total < free {
+			return true
+		}
+		if _, ok := fullLog.Allow(time.Minute); ok {
+			w.deps.Logger.Warn("no disk space for large bodies; keeping them in memory", "bytes", total, "free_bytes", free)
+		}
+		return false
 	}}
 	w.gauge("aquifer_large_bodies_disk_bytes", "Size of the temporary files of responses, events and webhooks over 64 KiB.",
 		func() float64 { return float64(w.bodies.Bytes()) })

@@ -75,6 +75,7 @@ func (w *transportWiring) build(context.Context) (err error) {
 		return fmt.Errorf("egress: %w", err)
 	}
 	w.sendLimit = w.newSendLimiter(w.egress, w.storage.bodies)
+	w.storage.bodies.MayOpen = w.sendLimit.HasSpare
 	return w.addSigning()
 }
 

@@ -16,6 +16,9 @@ import (
 // initialBufferBytes is the first buffer for a body of unknown length.
 const initialBufferBytes = 512
 
+// leastSendTimeout is the shortest time after which a server usually drops a client that does not read.
+const leastSendTimeout = 5 * time.Second
+
 // errNoRoom ends an attempt whose response is of no use unless it is whole. The cause Unsendable rules out a retry.
 var errNoRoom = errors.New("the node had neither disk space nor memory for the whole response")
 
@@ -34,6 +37,7 @@ type bodyReader struct {
 	file      *tempfile.Body // the start of a large body, or nil
 	buf       []byte         // what follows the file
 	truncated bool           // the body goes on, or may
+	waited    time.Duration  // for memory, while the body arrived
 }
 
 func (r *bodyReader) size() int64 { return r.file.Size() + int64(len(r.buf)) }
@@ -63,7 +67,6 @@ func (r *bodyReader) receive(src io.Reader, length, limit int64) error {
 		first = tempfile.SmallBytes + 1
 	}
 	r.buf = make([]byte, 0, min(first, most))
-	waits := r.lease.waitCount()
 	for r.size() < most && (len(r.buf) < cap(r.buf) || r.makeRoom(most)) {
 		free := r.buf[len(r.buf):cap(r.buf)]
 		n, err := src.Read(free[:min(int64(len(free)), most-r.size())])
@@ -72,14 +75,20 @@ func (r *bodyReader) receive(src io.Reader, length, limit int64) error {
 			return nil
 		}
 		if err != nil && r.size() < most {
-			if r.lease.waitCount() == waits {
+			if !r.waitExplainsError() {
 				return err
 			}
-			break // the wait has used up the attempt's time, or the target's patience
+			break
 		}
 	}
 	r.truncated = true
 	return r.interruption()
+}
+
+// waitExplainsError reports whether the wait for memory has used up the attempt's time, or the target's patience.
+func (r *bodyReader) waitExplainsError() bool {
+	timedOut := !r.deadline.IsZero() && time.Until(r.deadline) < deadlineSlack
+	return r.waited >= leastSendTimeout || r.waited > 0 && timedOut
 }
 
 // makeRoom empties or grows the full buffer, for a body of at most the given size. It returns false if it cannot.
@@ -126,7 +135,13 @@ func (r *bodyReader) await(bytes int64) bool {
 		ctx, cancel = context.WithDeadline(ctx, r.deadline)
 		defer cancel()
 	}
-	return !r.relayed && r.lease.Take(ctx, bytes) == nil
+	if r.relayed {
+		return false
+	}
+	began := time.Now()
+	err := r.lease.Take(ctx, bytes)
+	r.waited += time.Since(began)
+	return err == nil
 }
 
 // load returns what receive has read, and at most keep bytes of a truncated body unless keep is negative. Its wait for

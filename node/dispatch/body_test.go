@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -136,6 +137,30 @@ func TestLackOfRoomNeverFailsAnAttempt(t *testing.T) {
 	}
 }
 
+func TestBrokenBodyIsCutOnlyAfterALongWaitForMemory(t *testing.T) {
+	for busy, cut := range map[time.Duration]bool{3 * time.Second: false, time.Minute: true} {
+		synctest.Test(t, func(t *testing.T) {
+			broken := iotest.ErrReader(&egress.Error{Cause: egress.Truncated, Sent: true, Err: io.ErrUnexpectedEOF})
+			body := io.NopCloser(io.MultiReader(strings.NewReader(text(1<<20)), broken))
+			c := Call{Exchange: func(context.Context, egress.Request) (*http.Response, error) {
+				return &http.Response{StatusCode: http.StatusOK, ContentLength: -1, Body: body}, nil
+			}}
+			if o, _ := (&Dispatcher{limit: 16 << 20}).Do(occupied(t, busy), c); o.Truncated != cut || o.Retryable() == cut {
+				t.Errorf("after a wait of %v: truncated %v, %v", busy, o.Truncated, o.Err)
+			}
+		})
+	}
+}
+
+func TestBodyGoesToMemoryWithoutAFreeDescriptor(t *testing.T) {
+	d := &Dispatcher{limit: 1 << 20, files: diskOf(t, 1<<30)}
+	d.files.MayOpen = func() bool { return false }
+	d.files.MayGrow = func(int64) bool { t.Error("a file was opened"); return true }
+	if o, _ := d.Do(t.Context(), callFor(text(200_000), 0)); string(o.Body) != text(200_000) {
+		t.Errorf("%d bytes, %v", len(o.Body), o.Err)
+	}
+}
+
 func TestShutdownEndsTheWaitForMemory(t *testing.T) {
 	for _, disk := range []int64{0, 1 << 30} {
 		synctest.Test(t, func(t *testing.T) {
@@ -202,8 +227,8 @@ func TestBodyWithoutDiskWaitsForMemoryOnlyOnce(t *testing.T) {
 			}
 		})
 		o, _ := d.Do(lease, callFor(text(size), 2*time.Second))
-		if len(o.Body) != size || lease.waits != 1 {
-			t.Errorf("%d bytes after %d waits, %v", len(o.Body), lease.waits, o.Err)
+		if len(o.Body) != size || o.Took != 3*time.Second {
+			t.Errorf("%d bytes after %v, %v", len(o.Body), o.Took, o.Err)
 		}
 		lease.End()
 	})

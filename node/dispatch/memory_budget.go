@@ -47,7 +47,6 @@ type Lease struct {
 	context.Context
 	budget *Room
 	bytes  int64
-	waits  int // how often Take has waited
 }
 
 type leaseKey struct{}
@@ -73,7 +72,6 @@ func (l *Lease) Take(ctx context.Context, bytes int64) error {
 		return nil
 	}
 	l.End()
-	l.waits++
 	l.budget.waiting.Inc()
 	defer l.budget.waiting.Dec()
 	n := min(bytes, l.budget.size)
@@ -97,11 +95,14 @@ func (l *Lease) tryTake(bytes int64) bool {
 	return more <= 0
 }
 
-func (l *Lease) waitCount() int {
+// Detach takes the reservation out of the lease, and returns the function that ends it.
+func (l *Lease) Detach() (end func()) {
 	if l == nil {
-		return 0
+		return func() {}
 	}
-	return l.waits
+	kept := &Lease{budget: l.budget, bytes: l.bytes}
+	l.bytes = 0
+	return kept.End
 }
 
 // Keep shrinks the reservation to at most bytes.

@@ -64,12 +64,8 @@ type EndingConfig struct {
 	FinishingOrdered func(j *job.Job) (done func())
 	// WaitReason returns what has delayed a queued job the longest since the given time. It may be nil.
 	WaitReason func(j *job.Job, since time.Time) waitreason.Reason
-	// Files keeps a large terminal event for its streams. Without room there, the event needs Memory. Both may be nil.
-	Files  *tempfile.Dir
-	Memory interface {
-		Reserve(bytes int64) (held int64, ok bool)
-		Release(held int64)
-	}
+	// Files keeps a large terminal event for its streams. It may be nil.
+	Files *tempfile.Dir
 	// Tracer is nil if tracing is off. A Worker uses the Tracer of its Ending.
 	Tracer Tracer
 	// Metrics counts attempts and finished jobs by target. It may be nil.
@@ -159,8 +155,8 @@ func (e *Ending) End(ctx context.Context, f Final) error {
 	if !e.Listeners.Listening(f.Job.ID) {
 		return nil
 	}
-	last, encoded, whole := e.terminalEvent(s, f.Payload)
-	if f.Unconfirmed || void || !whole {
+	last, encoded := e.terminalEvent(ctx, s, f.Payload)
+	if f.Unconfirmed || void {
 		e.Listeners.Publish(f.Job.ID, last)
 		encoded.Release()
 		return nil
@@ -183,7 +179,7 @@ func (e *Ending) endWithoutWebhook(ctx context.Context, f Final, next job.State)
 	s := job.Snapshot{Job: f.Job, State: next}
 	e.recorded(ctx, f, s)
 	if e.Listeners.Listening(f.Job.ID) {
-		last, encoded, _ := e.terminalEvent(&s, f.Payload)
+		last, encoded := e.terminalEvent(ctx, &s, f.Payload)
 		e.Listeners.Publish(f.Job.ID, last)
 		encoded.Release()
 	}

@@ -81,28 +81,27 @@ func TestLargeEventWaitsOnDiskUntilItsLastReaderEnds(t *testing.T) {
 	})
 }
 
-// The first event takes the memory of all streams. The second is marked as truncated, and so does not replace its webhook.
-func TestLargeEventsWithoutDiskShareTheirMemory(t *testing.T) {
+func TestLargeEventsWithoutDiskKeepTheMemoryOfTheirResponses(t *testing.T) {
 	withoutTempFiles(t)
 	playTight(t, func(t *testing.T, s *fixture.Stage) {
-		body := strings.Repeat("\x01", 3<<20) // six times as large in JSON
+		body := fixture.Numbered(3 << 20)
 		s.Target.Reply(nodetest.Text(body).Late(time.Second))
-		first := s.Open(s.Submit(fixture.NoWebhook))
-		defer first.Close()
-		time.Sleep(2 * time.Second)
-		id := s.Submit()
-		second := s.Open(id)
-		defer second.Close()
-		if events := second.Rest(); !strings.Contains(events[len(events)-1].Data, `"body_truncated":true`) {
-			t.Errorf("the second stream got %d bytes without a mark", len(events[len(events)-1].Data))
+		var streams []*fixture.Stream
+		for range 3 {
+			st := s.Open(s.Submit(fixture.NoWebhook))
+			defer st.Close()
+			streams = append(streams, st)
 		}
-		if events := first.Rest(); string(events[len(events)-1].Bytes(t)) != body {
-			t.Error("the first stream lacks the whole body")
+		time.Sleep(5 * time.Second)
+		if held := s.Node.Gauge("aquifer_large_bodies_bytes"); held < float64(len(body)) {
+			t.Errorf("%v bytes are reserved while no client reads", held)
 		}
-		fixture.WantStory(t, s.Settled(id), "completed 200: 200; delivered after 1")
-		if d := s.Receiver.Of(id); len(d) != 1 || d[0].Message.Body != body {
-			t.Errorf("%d deliveries", len(d))
+		for i, st := range streams {
+			if events := st.Rest(); string(events[len(events)-1].Bytes(t)) != body {
+				t.Errorf("stream %d lacks the whole body", i)
+			}
 		}
+		time.Sleep(time.Second)
 		wantLargeBodies(s, 0)
 	})
 }

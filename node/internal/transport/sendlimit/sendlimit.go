@@ -68,6 +68,9 @@ func (l *Limiter) quickRoom() int { return min(l.Budget/8, 2048) }
 
 func (l *Limiter) free() int { return l.Budget - l.Conns() - dialCost*l.dialing }
 
+// HasSpare reports whether a descriptor for a file would still leave room for the attempts at other targets.
+func (l *Limiter) HasSpare() bool { return l == nil || l.Budget-l.Conns() > 2*l.quickRoom() }
+
 // fewAttempts reports whether an attempt may start even if clients have used up the budget.
 func (l *Limiter) fewAttempts() bool { return l.attempts <= l.quickRoom()/8 }
 

@@ -27,6 +27,8 @@ type Dir struct {
 	Path string
 	// MayGrow reports whether files of this total size may grow. It may be nil.
 	MayGrow func(total int64) bool
+	// MayOpen reports whether a file descriptor can be spared. It may be nil.
+	MayOpen func() bool
 	// Writers, if not nil, is a semaphore for writes. Without it, a thousand downloads take a thread each, and their
 	// goroutines keep all others from running.
 	Writers chan struct{}
@@ -54,7 +56,7 @@ type Body struct {
 
 // Store returns a body in a new file.
 func (d *Dir) Store(content []byte) (*Body, error) {
-	if d == nil {
+	if d == nil || d.MayOpen != nil && !d.MayOpen() {
 		return nil, ErrNoSpace
 	}
 	file, err := Create(d.Path)
