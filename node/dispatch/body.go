@@ -31,7 +31,7 @@ type bodyReader struct {
 	deadline time.Time // of the attempt; zero for none
 	lease    *Lease
 	files    *tempfile.Dir
-	// relayed is set if a client reads along. A wait for memory would use up the time for the client's response.
+	// relayed is set if a client reads along.
 	relayed bool
 
 	file      *tempfile.Body // the start of a large body, or nil
@@ -136,12 +136,23 @@ func (r *bodyReader) await(bytes int64) bool {
 		defer cancel()
 	}
 	if r.relayed {
-		return false
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, r.relayedWait())
+		defer cancel()
 	}
 	began := time.Now()
 	err := r.lease.Take(ctx, bytes)
 	r.waited += time.Since(began)
 	return err == nil
+}
+
+// relayedWait returns how long a response may pause while a client reads along, without ending early for that client.
+func (r *bodyReader) relayedWait() time.Duration {
+	wait := leastSendTimeout - time.Second
+	if !r.deadline.IsZero() {
+		wait = min(wait, time.Until(r.deadline)/4)
+	}
+	return wait
 }
 
 // load returns what receive has read, and at most keep bytes of a truncated body unless keep is negative. Its wait for

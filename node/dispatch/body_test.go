@@ -187,7 +187,14 @@ func TestOverflowCallWithoutRoomFailsForGood(t *testing.T) {
 	})
 }
 
-func TestRelayedResponseWithoutRoomReachesItsClientWhole(t *testing.T) {
+func TestRelayedResponseWithoutDiskReachesItsClientWhole(t *testing.T) {
+	relayWithoutDisk(t, time.Hour, sink.Window)
+	relayWithoutDisk(t, time.Second, 1<<20)
+}
+
+// relayWithoutDisk checks how much of a relayed body of 1 MiB the job keeps if the memory is busy for some time.
+func relayWithoutDisk(t *testing.T, busy time.Duration, kept int) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		body := text(1 << 20)
 		spool := sink.NewSpool(0, noReadAhead{})
@@ -205,10 +212,10 @@ func TestRelayedResponseWithoutRoomReachesItsClientWhole(t *testing.T) {
 		c := callFor(body, 0)
 		c.Sink = sink.New(spool, nil, nil)
 		c.KeepWhole = true
-		o, _ := (&Dispatcher{limit: 16 << 20}).Do(occupied(t, time.Hour), c)
+		o, _ := (&Dispatcher{limit: 16 << 20}).Do(occupied(t, busy), c)
 		c.Sink.Settle()
 		spool.End(o.Err)
-		if got := <-relayed; got != body || !o.Truncated || string(o.Body) != body[:sink.Window] {
+		if got := <-relayed; got != body || o.Truncated != (kept < len(body)) || string(o.Body) != body[:kept] {
 			t.Errorf("relayed %d bytes, kept %d, truncated %v, %v", len(got), len(o.Body), o.Truncated, o.Err)
 		}
 	})
