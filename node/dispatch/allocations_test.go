@@ -16,11 +16,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
 )
 
-type noReadAhead struct{}
-
-func (noReadAhead) TryAcquire(int64) bool { return false }
-func (noReadAhead) Release(int64)         {}
-
 // relayPage passes a page to a client, and returns the bytes that the process has allocated meanwhile.
 func relayPage(t *testing.T, page []byte, length int64) uint64 {
 	t.Helper()

@@ -68,6 +68,11 @@ func occupied(t *testing.T, d time.Duration) *Lease {
 	return room.Lease(t.Context())
 }
 
+type noReadAhead struct{}
+
+func (noReadAhead) TryAcquire(int64) bool { return false }
+func (noReadAhead) Release(int64)         {}
+
 func text(size int) string { return strings.Repeat("0123456789", size/10+1)[:size] }
 
 func TestBodyIsWholeUpToTheLimitWhereverItWaits(t *testing.T) {
