@@ -31,7 +31,7 @@ type bodyReader struct {
 	deadline time.Time // of the attempt; zero for none
 	lease    *Lease
 	files    *tempfile.Dir
-	// relayed is set if a client reads along.
+	// relayed is set if a client reads along, whose response must not pause for long.
 	relayed bool
 
 	file      *tempfile.Body // the start of a large body, or nil

@@ -19,8 +19,9 @@ func (t *target) exempts(j *job.Job) bool {
 	return t.delivery.Load().MaxConcurrentPerTenant > 0 && !delivery.Covers(j)
 }
 
-// Loaded must be called when the Runner has read the job, because the queue may not have seen it.
-func (t *Turn) Loaded(j *job.Job) {
+// ExemptIfCall keeps a running call from counting against its tenant's limit. The Runner must call it, because the queue has only
+// the ID of a job that comes from the disk.
+func (t *Turn) ExemptIfCall(j *job.Job) {
 	l := t.place.tenantQueue
 	if t.place.direct || !l.target.exempts(j) {
 		return

@@ -106,7 +106,7 @@ func (t *Turn) ReportOwnFailure(s *job.Snapshot) {
 func (t *target) noteResponse(turn *Turn, s *pace.Signal, now time.Time) {
 	o, started := &t.outage, cmp.Or(turn.slot.Started(), now)
 	responded := s.Status != 0 && failureOf(s, "", 0) == hold.Inconclusive
-	provesUp := s.Status < http.StatusBadRequest || o.AcceptsError(turn.Entry.ID)
+	provesUp := s.Status < http.StatusBadRequest || o.ErrorEndsOutage(turn.Entry.ID)
 	if responded && provesUp && !turn.ownFailure && o.Respond(turn.Entry.ID, turn.path, started, now) {
 		t.outageChanged(now)
 	}

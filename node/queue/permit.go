@@ -55,7 +55,7 @@ type Turn struct {
 	heldWhileDown   bool       // set by Release
 	expectedFailure bool       // see hold.Verdict.Expected
 	ownFailure      bool       // see ReportOwnFailure
-	exempt          bool       // see Loaded
+	exempt          bool       // see ExemptIfCall
 	beyondLimit     bool       // a delivery has started beside hung ones
 	heldWork        *hold.Work // set if MayAttempt has returned false
 	path            uint64     // set by MayAttempt

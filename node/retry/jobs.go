@@ -26,7 +26,7 @@ type Policy struct {
 	RetryAfterMax time.Duration // cap on a target's Retry-After
 }
 
-// Next returns the job's state after an attempt that failed at now, and the Delay before the next one. ok is false if the job has
+// Next returns the job's state after an attempt that failed at now, and the wait before the next one. ok is false if the job has
 // no attempts left.
 //
 // A throttled attempt may not use up a retry. Such attempts have their own back-off sequence, so that they do not lengthen the
@@ -46,11 +46,7 @@ func (p Policy) Next(
 		failures = s.State.Uncharged
 		p.BackoffMax = min(p.BackoffMax, throttledBackoffMax)
 	}
-	wait = p.Delay(failures, hint, jitter)
-	if !throttled { // nothing else slows the job down, so a short Retry-After must not replace its back-off
-		wait = max(wait, pace.Backoff(failures, p.BackoffMax, jitter))
-	}
-	return next, wait, s.State.Tried < s.Job.AttemptsAllowed(next)
+	return next, p.AfterFailure(failures, throttled, hint, jitter), s.State.Tried < s.Job.AttemptsAllowed(next)
 }
 
 // serverFailures counts the recorded attempts that a server or its proxy has failed, free ones included.
@@ -80,6 +76,16 @@ func (p Policy) NextRelayed(
 // AfterDirect returns the wait after a failed direct attempt: the target's Retry-After, or else none. The job then joins its queue,
 // which paces it. A direct attempt uses up no retry.
 func (p Policy) AfterDirect(hint pace.RetryAfter) time.Duration { return hint.Or(0, p.RetryAfterMax) }
+
+// AfterFailure is Delay, except that only a throttled response may shorten the back-off. After any other, the queue does not slow
+// the tenant down, so "Retry-After: 0" would make a tight loop.
+func (p Policy) AfterFailure(before int, throttled bool, hint pace.RetryAfter, jitter float64) time.Duration {
+	wait := p.Delay(before, hint, jitter)
+	if throttled {
+		return wait
+	}
+	return max(wait, pace.Backoff(before, p.BackoffMax, jitter))
+}
 
 // Delay returns the wait after a failed attempt at a job or a webhook: the target's Retry-After, or else an exponential back-off.
 // before is the number of earlier failures, and jitter is uniform in [0,1).

@@ -75,11 +75,7 @@ func (p Policy) next(s job.Snapshot, r Reply, now time.Time, jitter float64) (jo
 	signal.Repeated = s.Webhook.Attempts > 0
 	delays := retry.Policy{BackoffMax: p.BackoffMax, RetryAfterMax: p.RetryAfterMax}
 	failures := s.Webhook.Attempts - s.Webhook.Uncharged
-	wait := delays.Delay(failures, signal.RetryAfter, jitter)
-	if !signal.Throttled { // as for a job
-		wait = max(wait, pace.Backoff(failures, p.BackoffMax, jitter))
-	}
-	due := now.Add(wait)
+	due := now.Add(delays.AfterFailure(failures, signal.Throttled, signal.RetryAfter, jitter))
 	w := s.Webhook
 	w.Attempts++
 	w.LastStatus, w.LastError, w.LastLocation = r.Status, "", locationOf(r)

@@ -135,7 +135,7 @@ func (w *Worker) process(ctx context.Context, run *jobRun, answer *Answer) queue
 		return w.verdictAfterError("read", err)
 	}
 	run.isCall.Store(run.Job.Request.Route != "")
-	run.turn.Loaded(run.Job)
+	run.turn.ExemptIfCall(run.Job)
 	if w.awaitsDuplicate(run) {
 		return w.returnPermit(ctx, run)
 	}

@@ -16,7 +16,7 @@ const (
 	Lasting = 10 * time.Second
 	// grace is how long a job waits while too few have failed for an outage. It equals job.ThrottleGrace.
 	grace = 10 * time.Minute
-	// fewJobs is how many different jobs in a row must fail at a proxy before a host or a path is down.
+	// fewJobs is how many different jobs in a row must fail before a host or a path is down.
 	fewJobs = 3
 	// manyJobs replaces fewJobs for failures that the jobs themselves often cause.
 	manyJobs = 10
@@ -58,7 +58,7 @@ type scope struct {
 // streak holds the failures of a scope since its last response.
 type streak struct {
 	jobs     [][16]byte // the first manyJobs
-	atProxy  int        // how many of them have failed at a proxy
+	strong   int        // how many of them have a failure that a bad job seldom causes
 	since    time.Time  // zero unless the scope is down
 	last     Attempt
 	failedAt time.Time
@@ -95,10 +95,10 @@ func (s *scope) fail(w *Work, r *record, a Attempt, now time.Time) {
 	if len(s.jobs) < manyJobs && !slices.Contains(s.jobs, w.ID) {
 		s.jobs = append(s.jobs, w.ID)
 		if a.Failure != Ran {
-			s.atProxy++
+			s.strong++
 		}
 	}
-	if !s.down() && (r == nil || s.atProxy >= fewJobs || len(s.jobs) == manyJobs) {
+	if !s.down() && (r == nil || s.strong >= fewJobs || len(s.jobs) == manyJobs) {
 		s.since = now
 	}
 }
@@ -256,9 +256,9 @@ func (o *Outage[T]) Recall(w Work, a Attempt, since, now time.Time) {
 	}
 }
 
-// AcceptsError reports whether a job's error response, such as a 400, shows that the outage is over. An invalid request may be
+// ErrorEndsOutage reports whether a job's error response, such as a 400, shows that the outage is over. An invalid request may be
 // rejected before it reaches what is down. So the response counts only if the job has met the outage, or if the host was unreachable.
-func (o *Outage[T]) AcceptsError(id [16]byte) bool {
+func (o *Outage[T]) ErrorEndsOutage(id [16]byte) bool {
 	return o.failing[id] != nil || o.host.last.Failure.Unsent()
 }
 
