@@ -109,6 +109,9 @@ type Call struct {
 	// Decline passes the request on even if this node is its owner. ToOwner then returns 0 only if no other member accepts it.
 	// On a draining node, such a request may use all of the waiting limits.
 	Decline bool
+	// SecondHop lets ToOwner pass on a request that a peer has forwarded under another key. The caller must mark the request, so
+	// that its next receiver does not do the same.
+	SecondHop bool
 	// Reserved, if not nil, marks a request that only reserves something at the owner, and so may be repeated. ToOwner relays a 429,
 	// and returns 0 after any other response. After a 200 it calls Reserved, and the reservation lasts until release is called.
 	Reserved func(release func())
@@ -125,7 +128,7 @@ func (c Call) hasKey() bool { return !c.Transparent || c.Header.Get("Idempotency
 // Failures become responses with a Retry-After header: 502 with tried_owner_ids if no member could accept the request, 503 if
 // this node is unsettled or too many requests are waiting, and 504 with owner_id if the owner may have accepted the request.
 func (f *Forwarder) ToOwner(w http.ResponseWriter, r *http.Request, c Call) int {
-	if hop, _ := HopOf(r); hop.Forwarded {
+	if hop, _ := HopOf(r); hop.Forwarded && !c.SecondHop {
 		return f.checkForwarded(w, r, &c, hop)
 	}
 	t := &forwarding{f: f, w: w, r: r, call: c}

@@ -18,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
@@ -71,6 +72,7 @@ func (w *peerWiring) addCluster(ctx context.Context) error {
 	cfg := membership.Config{
 		RouteOwners: owners, OwnedTarget: func(route string) string { return w.ownedTarget(w.via.Load().Routes()[route]) },
 		PlainBasis: func(route string) congestion.Basis { return w.plainBasis(w.via.Load().Routes()[route]) },
+		Answers:    func() *answers.Table { return w.via.Load().Answers() },
 		RouteOf:    batches.RouteOf, Draining: w.draining.Load, Full: w.storage.full, MemoryLimit: w.memoryLimit(), LastNodes: lastNodes,
 		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
 		DirectTimeout: w.cfg.Proxy.DirectTimeout(), MaxBodyBytes: w.cfg.peerBodyBytes(), MaxIdleConns: w.idleConns(),

@@ -4,12 +4,9 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
-	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
@@ -20,16 +17,9 @@ import (
 
 // beginAnswer is answers.Table.Begin for a web request. It returns nil unless a page has marked the request.
 func (h *handler) beginAnswer(r *http.Request, q *job.Request, isUpload bool) (_ *answers.Answer, repeat bool) {
-	id, visitor, marked := answers.MarkOf(r.Header)
-	if !marked || r.Method != http.MethodGet && r.Method != http.MethodPost || httpcopy.IsWebSocket(r.Header) {
+	request, resumable := answers.RequestOf(r, q, isUpload)
+	if !resumable {
 		return nil, false
-	}
-	if _, rewritten := modelapi.LinksOf(r); rewritten { // the client's offsets would not be those of the backend's bytes
-		return nil, false
-	}
-	request := answers.Request{ID: id, Route: q.Route, Visitor: visitor, Path: strings.TrimPrefix(r.URL.EscapedPath(), routing.Prefix+q.Route)}
-	if !isUpload {
-		request.Fingerprint = routing.FingerprintOf(q)
 	}
 	return h.Via.Answers().Begin(r.Context(), request)
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -65,6 +66,8 @@ type Config struct {
 	OwnedTarget func(route string) string
 	// PlainBasis returns what limits a route's plain calls at this node.
 	PlainBasis func(route string) congestion.Basis
+	// Answers returns the responses that pages can resume at this node.
+	Answers func() *answers.Table
 	// RouteOf returns the name of the route that a stored job belongs to, or "".
 	RouteOf func(*job.Job) string
 	// Draining reports whether the node is shutting down, and Full whether it lacks the memory or disk space for more calls.

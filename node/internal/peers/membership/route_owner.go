@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"bytes"
 	"context"
 	"net/http"
 	"slices"
@@ -30,13 +31,28 @@ func (c *Cluster) SendsItself(r *http.Request, q *job.Request) bool {
 	if !cluster.Forwarded(r.Context()) && c.servesSitesAlone() {
 		return true
 	}
-	// The request that starts an MCP session has no ID yet, but accepts an event stream.
-	inSession := r.Header[mcpwire.SessionHeader] != nil || mcpwire.SessionInQuery(q.URL) != ""
-	mayBeMCP := inSession || strings.Contains(r.Header.Get("Accept"), "text/event-stream")
-	if mayBeMCP || answers.NeedsOwner(r.Header) || c.cfg.Draining() || cluster.Forwarded(r.Context()) || c.cfg.Reach.Declines(r.Context(), q) {
+	if answers.IsChat(r.Header) || c.cfg.Draining() || cluster.Forwarded(r.Context()) || c.cfg.Reach.Declines(r.Context(), q) {
 		return false
 	}
-	return c.cfg.RouteOwners.PingsAlone(q.Route, c.cfg.PlainBasis(q.Route))
+	return !c.needsOwner(r, q)
+}
+
+// needsOwner reports whether only the route's owner may send a plain call: to schedule it, or to keep an MCP session at its backend.
+func (c *Cluster) needsOwner(r *http.Request, q *job.Request) bool {
+	inSession := r.Header[mcpwire.SessionHeader] != nil || mcpwire.SessionInQuery(q.URL) != ""
+	if inSession || q.PoolID != "" && mayStartSession(r, q.Body) {
+		return true
+	}
+	return !c.cfg.RouteOwners.PingsAlone(q.Route, c.cfg.PlainBasis(q.Route))
+}
+
+// mayStartSession reports whether a request may start an MCP session. It has no session ID yet, but accepts an event stream. The
+// older transport starts with a GET that looks like that of any EventSource, and the newer one with a JSON-RPC message.
+func mayStartSession(r *http.Request, body []byte) bool {
+	if !strings.Contains(r.Header.Get("Accept"), "text/event-stream") {
+		return false
+	}
+	return r.Method == http.MethodGet || r.Header["Content-Encoding"] != nil || bytes.Contains(body, []byte(`"jsonrpc"`))
 }
 
 // ClaimRoute records that this node has got work for a route.

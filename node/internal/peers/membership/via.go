@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -17,6 +18,9 @@ import (
 func (c *Cluster) ViaOwner(w http.ResponseWriter, r *http.Request, q *job.Request, wait time.Duration) int {
 	if !c.fitsPeers(q) {
 		return 0
+	}
+	if q.Web && answers.IsChat(r.Header) {
+		return c.viaAnswerHolder(w, r, q, wait)
 	}
 	return c.forwarder.ToOwner(w, r, c.ownerCall(r, q, wait))
 }

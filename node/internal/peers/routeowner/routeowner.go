@@ -32,6 +32,8 @@ type Report struct {
 	Draining bool `json:"draining,omitempty"`
 	// Orphans means that the node keeps calls for their clients' retries.
 	Orphans bool `json:"orphans,omitempty"`
+	// SpreadsAnswers means that the node places a chat by its ID. An older node sends every chat to its route's owner.
+	SpreadsAnswers bool `json:"spreads_answers,omitempty"`
 	// Unreachable marks the report that stands in for that of a peer whose probe has failed.
 	Unreachable bool `json:"-"`
 	// Claims holds the start of each claim by target, in Unix ms. All nodes compare the same numbers, so clocks need not agree.
@@ -126,6 +128,7 @@ func (t *Table) release(target string) {
 // Report returns this node's report.
 func (t *Table) Report() *Report {
 	r := &Report{Unavailable: t.unavailable(), Learning: t.learning(), Claims: make(map[string]int64)}
+	r.SpreadsAnswers = true
 	r.Orphans = t.cfg.HasOrphans != nil && t.cfg.HasOrphans()
 	if t.cfg.Loads != nil {
 		r.Loads = t.cfg.Loads()
@@ -167,6 +170,18 @@ func (t *Table) Supported() bool {
 	defer t.mu.Unlock()
 	for _, r := range t.peers {
 		if r == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// SpreadsAnswers reports whether all peers that respond place a chat by its ID.
+func (t *Table) SpreadsAnswers() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, r := range t.peers {
+		if r == nil || !r.Unreachable && !r.SpreadsAnswers {
 			return false
 		}
 	}

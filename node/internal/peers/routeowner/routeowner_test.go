@@ -130,3 +130,22 @@ func TestLearningNodeYieldsOnlyToAPeerWithAShare(t *testing.T) {
 		}
 	}
 }
+
+func TestChatsStayAtTheOwnerWhileAnOlderMemberResponds(t *testing.T) {
+	current := New(Config{Unavailable: func() bool { return false }}).Report()
+	for name, c := range map[string]struct {
+		peer *Report
+		want bool
+	}{
+		"this release":     {peer: current, want: true},
+		"an older release": {peer: &Report{}},
+		"a dead member":    {peer: &Report{Unreachable: true}, want: true},
+	} {
+		table := New(Config{})
+		table.Observe("current", current)
+		table.Observe("other", c.peer)
+		if got := table.SpreadsAnswers(); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}

@@ -28,6 +28,8 @@ const (
 	IDHeader = "X-Aqueduct-Stream"
 	// OrdinaryHeader is set by a port if nothing shows that a marked POST is a chat. The mark then does not change which node serves it.
 	OrdinaryHeader = IDHeader + "-Ordinary"
+	// Referred is the value of OrdinaryHeader for a chat that a member has passed on to its route's owner.
+	Referred = "referred"
 	// SecretHeader authorizes a resume or a cancellation.
 	SecretHeader = IDHeader + "-Secret"
 	// NodeHeader marks a response that is kept, and has the tag of the node that keeps it.
@@ -89,8 +91,8 @@ func MarkOf(h http.Header) (id, visitor string, marked bool) {
 	return "", "", false
 }
 
-// NeedsOwner reports whether a request must go to its route's owner, so that a browser's repeat at any member finds it.
-func NeedsOwner(h http.Header) bool {
+// IsChat reports whether a cluster must place a request by its mark, so that a browser's repeat at any member finds it.
+func IsChat(h http.Header) bool {
 	_, _, marked := MarkOf(h)
 	return marked && h[OrdinaryHeader] == nil
 }
@@ -108,7 +110,7 @@ func MarkRedirect(header http.Header, r *http.Request, resp *relay.Response) {
 			u.RawQuery += "&"
 		}
 		u.RawQuery += markPrefix + id
-		if r.Header[OrdinaryHeader] != nil {
+		if !IsChat(r.Header) && r.Header.Get(OrdinaryHeader) != Referred {
 			u.RawQuery += "&"
 		}
 		header.Set("Location", u.String())

@@ -4,15 +4,20 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"net/http"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 const (
@@ -47,6 +52,7 @@ type Table struct {
 	mu        sync.Mutex // guards what follows, and the marked fields of the answers
 	holdTime  time.Duration
 	byID      map[string]*Answer
+	referred  referrals
 	total     usage
 	byVisitor map[string]usage
 	resumed   map[string]int64 // by route
@@ -80,6 +86,23 @@ type Request struct {
 	Path string
 	// Fingerprint is zero for an upload, whose body the node has not read.
 	Fingerprint routing.Fingerprint
+}
+
+// RequestOf describes a web request. It returns false unless a page has marked the request, and its response can be resumed.
+func RequestOf(r *http.Request, q *job.Request, isUpload bool) (_ Request, resumable bool) {
+	id, visitor, marked := MarkOf(r.Header)
+	if !marked || r.Method != http.MethodGet && r.Method != http.MethodPost || httpcopy.IsWebSocket(r.Header) {
+		return Request{}, false
+	}
+	if _, rewritten := modelapi.LinksOf(r); rewritten { // the client's offsets would not be those of the backend's bytes
+		return Request{}, false
+	}
+	path := strings.TrimPrefix(r.URL.EscapedPath(), routing.Prefix+q.Route)
+	request := Request{ID: id, Route: q.Route, Visitor: visitor, Path: path}
+	if !isUpload {
+		request.Fingerprint = routing.FingerprintOf(q)
+	}
+	return request, true
 }
 
 // Begin returns the answer to a request whose client's context is ctx. repeat is set if an earlier request has begun it. Otherwise the

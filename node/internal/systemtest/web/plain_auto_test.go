@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -119,7 +120,12 @@ func TestOnlyOtherLimitsThanProbesNeedAnOwner(t *testing.T) {
 					}
 				}
 				check("a page", want)
-				check("MCP", 2, "Accept", "application/json, text/event-stream")
+				check("an MCP session", 2, "Mcp-Session-Id", "s")
+				wantOfStream := want
+				if !strings.HasPrefix(backend, "url:") { // the stream may start an MCP session at one of the backends
+					wantOfStream = 2
+				}
+				check("an event stream", wantOfStream, "Accept", "text/event-stream")
 				site.header.Store(&[2]string{"X-Aqueduct-Max-Concurrent", "5"})
 				check("after a hint", 2)
 			}, func(c *node.Config) { c.ConfigPath = path })

@@ -113,6 +113,7 @@ func (s *site) expectBackend(requests, running int) []*http.Request {
 type page struct {
 	*site
 	method, query, body, cookie, token, machine string
+	accepts                                     string
 	ordinary                                    bool
 
 	id, secret, node string
@@ -138,6 +139,9 @@ func (p *page) do(ctx context.Context, n *nodetest.Node, method, target string, 
 
 func (p *page) request(ctx context.Context, n *nodetest.Node) (*http.Response, error) {
 	header := http.Header{"Cookie": {p.cookie}, "Content-Type": {"application/json"}, "Accept-Encoding": {"gzip"}}
+	if p.accepts != "" {
+		header.Set("Accept", p.accepts)
+	}
 	if p.token != "" {
 		header.Set("X-Aqueduct-Token", p.token)
 	}
@@ -196,17 +200,22 @@ func (p *page) away(d time.Duration) *page {
 
 func (p *page) resume(n *nodetest.Node, want int) *page {
 	p.t.Helper()
+	if p.tryResume(n).resp.StatusCode != want {
+		body, _ := io.ReadAll(p.resp.Body)
+		p.t.Fatalf("the resume at %s got %d %.200s, want %d", n.Name, p.resp.StatusCode, body, want)
+	}
+	return p
+}
+
+func (p *page) tryResume(n *nodetest.Node) *page {
+	p.t.Helper()
 	next := rand.Text()
 	target := answers.PortPrefix + p.id + "?pad=1&next=" + answers.Hash(next) + "&node=" + p.node
 	if p.text != "" {
 		target += "&offset=" + strconv.Itoa(len(p.text))
 	}
 	p.accept(p.do(p.connect(), n, http.MethodGet, target, http.Header{answers.SecretHeader: {p.secret}}))
-	if p.secret = next; p.resp.StatusCode != want {
-		body, _ := io.ReadAll(p.resp.Body)
-		p.t.Fatalf("the resume at %s got %d %.200s, want %d", n.Name, p.resp.StatusCode, body, want)
-	}
-	if want == http.StatusOK {
+	if p.secret = next; p.resp.StatusCode == http.StatusOK {
 		io.CopyN(io.Discard, p.expectHeader(answers.PaddingHeader, "1").resp.Body, 1)
 	}
 	return p

@@ -1,0 +1,43 @@
+package answers
+
+import "time"
+
+// maxReferrals bounds each of the two generations of referrals, to about 5 MB.
+const maxReferrals = 1 << 16
+
+// referrals holds the IDs of the requests that this node has passed on to their routes' owners. It keeps an ID for at least
+// holdTime, unless maxReferrals others follow sooner.
+type referrals struct {
+	current, old map[string]struct{}
+	since        time.Time // when current was started
+}
+
+func (r *referrals) add(id string, now time.Time) {
+	if now.Sub(r.since) >= holdTime || len(r.current) >= maxReferrals {
+		r.old = r.current
+		r.current = make(map[string]struct{})
+		r.since = now
+	}
+	r.current[id] = struct{}{}
+}
+
+func (r *referrals) has(id string) bool {
+	_, inCurrent := r.current[id]
+	_, inOld := r.old[id]
+	return inCurrent || inOld
+}
+
+// Refer reports whether this node passes a request on to its route's owner. needsOwner says whether a new request would go there
+// now. A repeat follows the first request instead, because a limit may have engaged or ended since.
+func (t *Table) Refer(q Request, needsOwner bool) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if first := t.byID[q.ID]; first != nil && first.request == q {
+		return false
+	}
+	if !needsOwner && !t.referred.has(q.ID) {
+		return false
+	}
+	t.referred.add(q.ID, time.Now())
+	return true
+}
