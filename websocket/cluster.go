@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/internal/bridge"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
 const (
@@ -41,6 +42,10 @@ func (s *Server) route(w http.ResponseWriter, r *http.Request, q *request) (loca
 		owner, err := s.cfg.Cluster.Owner(r, q.session)
 		if errors.Is(err, transcriptmove.ErrAbsent) && q.startsWithoutOwner() {
 			return true, nil
+		}
+		if errors.Is(err, transcriptmove.ErrDead) && q.site != nil && q.site.oneConnection {
+			s.shared.Metrics.Gaps.Add(1)
+			return false, conflict(replayGap(transcript.Bounds{})) // the node's return could not save the socket
 		}
 		if err != nil {
 			return false, unavailable(err.Error())

@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
@@ -25,6 +26,9 @@ var ErrMoving = errors.New("the transcript is moving to another node")
 
 // ErrAbsent completes the name of a node or a region for which a session has to wait.
 var ErrAbsent = errors.New("may have the session's transcript, but is unavailable and may be restarting")
+
+// ErrDead is an ErrAbsent for nodes whose processes are known to have ended. Their backend connections have ended too.
+var ErrDead = fmt.Errorf("%w", ErrAbsent)
 
 // Store is a transcript store whose transcripts can move.
 type Store interface {

@@ -38,6 +38,9 @@ func (c *Cluster) TranscriptHolders(failed []string) []string {
 // Departures implements sessions.Members.
 func (c *Cluster) Departures() map[string]time.Time { return c.cfg.Census.Departures() }
 
+// Refuses implements sessions.Members.
+func (c *Cluster) Refuses(ctx context.Context, id string) bool { return c.cfg.Census.Refuses(ctx, id) }
+
 // Lenders is a Cluster without the members that have given up their shares.
 type Lenders struct{ *Cluster }
 

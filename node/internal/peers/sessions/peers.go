@@ -1,6 +1,7 @@
 package sessions
 
 import (
+	"context"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
@@ -23,6 +24,8 @@ type Members interface {
 	Settled() error
 	// Departures returns when the former members have left.
 	Departures() map[string]time.Time
+	// Refuses reports whether the port of a present or former member refuses connections.
+	Refuses(ctx context.Context, id string) bool
 }
 
 // Regions are the other regions that can have transcripts.
@@ -48,6 +51,9 @@ func (Alone) Settled() error { return nil }
 
 // Departures implements Members.
 func (Alone) Departures() map[string]time.Time { return nil }
+
+// Refuses implements Members.
+func (Alone) Refuses(context.Context, string) bool { return false }
 
 // DrainedTo implements Regions.
 func (Alone) DrainedTo() string { return "" }

@@ -39,6 +39,8 @@ type answer struct {
 	Receivers []string
 	// Incomplete means that a member of the region is absent.
 	Incomplete bool
+	// Dead means that all of those members are known to be dead. An older release omits it.
+	Dead bool
 
 	silentSince time.Time // zero if it has responded, or is known to have nothing
 	departed    bool      // it is no longer listed
@@ -121,12 +123,27 @@ func (s *Service) answerForNode(ctx context.Context, keys []transcript.Key) (a a
 }
 
 func (s *Service) answerForRegion(keys []transcript.Key) (total answer) {
-	for _, a := range s.searchMembers(keys...) {
+	members := s.searchMembers(keys...)
+	for _, a := range members {
 		total.Copies = append(total.Copies, a.Copies...)
 		total.Receivers = append(total.Receivers, a.Receivers...)
 		total.Incomplete = total.Incomplete || a.mayHideTranscripts()
 	}
+	total.Dead = total.Incomplete && s.absentAreDead(members, nil)
 	return total
+}
+
+// absentAreDead reports whether every member that may hide a transcript refuses connections, here and in the other regions. One
+// that is only silent may still have its backend connections.
+func (s *Service) absentAreDead(members, regions answers) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), silentWait)
+	defer cancel()
+	for _, id := range members.where(answer.mayHideTranscripts) {
+		if !s.Members.Refuses(ctx, id) {
+			return false
+		}
+	}
+	return len(regions.where(func(a answer) bool { return a.mayHideTranscripts() && !a.Dead })) == 0
 }
 
 // searchMembers also returns the former members, as silent.

@@ -158,6 +158,8 @@ func (s *Service) routeUnfound(h handshake, members, regions answers) (route, er
 	switch drainedTo := s.Regions.DrainedTo(); {
 	case members[home].earlier && home == s.homeAmong(slices.Concat(absent, []string{home}), h.session):
 		return route{member: home}, nil
+	case h.epoch != 0 && len(absent) > 0 && h.atSite && s.absentAreDead(members, regions):
+		return route{}, fmt.Errorf("%s %w", slices.Min(absent), transcriptmove.ErrDead)
 	case h.epoch != 0 && len(absent) > 0:
 		return route{}, unavailable(slices.Min(absent))
 	case home != "" && !members[home].Records:

@@ -36,15 +36,17 @@ type world struct {
 }
 
 func run(t *testing.T, play func(w *world)) {
-	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
-		w := &world{Fleet: f, t: t, revoked: map[string]int{}}
-		l, err := f.Net.Machine("backend.test").Process().Listen(t.Context(), "tcp", ":80")
-		w.check(err)
-		server := &http.Server{Handler: http.HandlerFunc(w.backend)}
-		go server.Serve(l)
-		defer server.Close()
-		play(w)
-	})
+	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) { runIn(t, f, play) })
+}
+
+func runIn(t *testing.T, f *nodetest.Fleet, play func(w *world)) {
+	w := &world{Fleet: f, t: t, revoked: map[string]int{}}
+	l, err := f.Net.Machine("backend.test").Process().Listen(t.Context(), "tcp", ":80")
+	w.check(err)
+	server := &http.Server{Handler: http.HandlerFunc(w.backend)}
+	go server.Serve(l)
+	defer server.Close()
+	play(w)
 }
 
 func (w *world) check(err error) {
