@@ -121,6 +121,8 @@ type Config struct {
 	membershipTimeoutSet, claimTimeoutSet bool `env:"-"`
 	// completedTTLSet and failedTTLSet do the same for CompletedTTLSeconds and FailedTTLSeconds.
 	completedTTLSet, failedTTLSet bool `env:"-"`
+	// storeRetrySet does the same for WebSocket.StoreRetrySeconds.
+	storeRetrySet bool `env:"-"`
 	// connectRateSet does the same for WebSocket.ConnectRPS.
 	connectRateSet bool `env:"-"`
 	// sslCertFile and sslCertDir are SSL_CERT_FILE and SSL_CERT_DIR, which Go defines.

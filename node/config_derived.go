@@ -161,6 +161,15 @@ func (c *Config) holdGrace() time.Duration {
 	return cmp.Or(seconds(c.WebSocket.HoldSeconds), -1)
 }
 
+// storeTimeout returns websocket.Config.StoreTimeout, which is 0 unless the environment or the program has set it.
+func (c *Config) storeTimeout() time.Duration {
+	const defaultSeconds = 5
+	if !c.storeRetrySet && c.WebSocket.StoreRetrySeconds == defaultSeconds {
+		return 0
+	}
+	return seconds(c.WebSocket.StoreRetrySeconds)
+}
+
 // hasHoldLimit reports whether the environment or the program has set WebSocket.HoldMaxSessions.
 func (c *Config) hasHoldLimit() bool {
 	const defaultSessions = 1000

@@ -212,7 +212,7 @@ type WebSocketConfig struct {
 	AllowedOrigins          []string `env:"AQUIFER_WS_ALLOWED_ORIGINS" unit:"origins" doc:"Comma list of origins, such as https://app.example.com, that may use the default backend besides the node's own; * allows all."`
 
 	Store             string `env:"AQUIFER_WS_STORE" envDefault:"auto" oneof:"auto,valkey,pebble" doc:"Where transcripts are kept; auto is valkey if AQUIFER_VALKEY_URL is set, else pebble, in DB_PATH/websocket."`
-	StoreRetrySeconds int    `env:"AQUIFER_WS_STORE_RETRY_SECONDS" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"How long a session waits for a failing store before it is closed with 1013."`
+	StoreRetrySeconds int    `env:"AQUIFER_WS_STORE_RETRY_SECONDS" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"How long a session waits for a failing store before it is closed with 1013. Unless you set it, a session that needs Valkey waits 45 s."`
 	AllowUnrecorded   bool   `env:"AQUIFER_WS_ALLOW_UNRECORDED" envDefault:"false" doc:"Serves clients that send on_store_failure=relay without recording while the store is unavailable."`
 	StreamPrefix      string `env:"AQUIFER_WS_STREAM_PREFIX" envDefault:"aqueduct:ws:" doc:"valkey: prefix of the transcripts' keys."`
 	StreamMaxEvents   int    `env:"AQUIFER_WS_STREAM_MAX_EVENTS" envDefault:"10000" unit:"entries" min:"1" max:"10000000" doc:"How many of its latest entries a transcript keeps, unless they exceed AQUIFER_WS_STREAM_MAX_BYTES. Older ones are trimmed."`

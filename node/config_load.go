@@ -153,6 +153,7 @@ const (
 	membershipTimeoutVariable = "AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS"
 	claimTimeoutVariable      = "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS"
 	holdLimitVariable         = "AQUIFER_WS_HOLD_MAX_SESSIONS"
+	storeRetryVariable        = "AQUIFER_WS_STORE_RETRY_SECONDS"
 	connectRateVariable       = "AQUIFER_WS_CONNECT_RPS"
 	completedTTLVariable      = "AQUIFER_COMPLETED_TTL_SECONDS"
 	failedTTLVariable         = "AQUIFER_FAILED_TTL_SECONDS"
@@ -166,6 +167,7 @@ func (c *Config) complete(vars map[string]string, hostname string) {
 	c.membershipTimeoutSet = vars[membershipTimeoutVariable] != ""
 	c.claimTimeoutSet = vars[claimTimeoutVariable] != ""
 	c.holdLimitSet = vars[holdLimitVariable] != ""
+	c.storeRetrySet = vars[storeRetryVariable] != ""
 	c.connectRateSet = vars[connectRateVariable] != ""
 	c.completedTTLSet, c.failedTTLSet = vars[completedTTLVariable] != "", vars[failedTTLVariable] != ""
 	c.sslCertFile = vars["SSL_CERT_FILE"]
@@ -228,6 +230,7 @@ func (c *Config) Print(w io.Writer) error {
 		membershipTimeoutVariable: !c.hasMembershipTimeout(),
 		claimTimeoutVariable:      !c.hasClaimTimeout(),
 		holdLimitVariable:         !c.hasHoldLimit(),
+		storeRetryVariable:        c.storeTimeout() == 0,
 		connectRateVariable:       c.connectRate() == 0,
 		completedTTLVariable:      !c.hasCompletedTTL(),
 		failedTTLVariable:         !c.hasFailedTTL(),

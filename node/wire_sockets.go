@@ -31,7 +31,7 @@ import (
 const (
 	// transcriptDir is on the volume of DB_PATH (see dataPath). The job store ignores it.
 	transcriptDir = "websocket"
-	// transcriptTimeout limits one call to Valkey. A session repeats the call until AQUIFER_WS_STORE_RETRY_SECONDS have passed.
+	// transcriptTimeout limits one call to Valkey. A session repeats the call until its own timeout.
 	transcriptTimeout = 2 * time.Second
 	// transcriptDiskDivisor limits one transcript to an eighth of the half of AQUIFER_DB_MAX_BYTES that all may take.
 	transcriptDiskDivisor = 16
@@ -83,7 +83,7 @@ func (w *socketWiring) build(context.Context) error {
 		MaxUpstreams: c.MaxUpstreamConnections, MaxWaiting: c.MaxWaitingConnections,
 		ConnectRPS: w.cfg.connectRate(), SlowStartRPS: c.SlowStartRPS, MaxMessageBytes: c.MaxMessageBytes, ReadBatch: c.ReadBatch,
 		HandshakeTimeout: seconds(c.HandshakeTimeoutSeconds), ReconnectMax: seconds(c.ReconnectMaxSeconds),
-		StoreTimeout: seconds(c.StoreRetrySeconds), PingInterval: seconds(c.PingIntervalSeconds),
+		StoreTimeout: w.cfg.storeTimeout(), PingInterval: seconds(c.PingIntervalSeconds),
 		DefaultUpstreamRaw: c.DefaultUpstreamProtocol == protocol.UpstreamRaw, SharedStore: s.Disk == nil,
 		AnswerDeadline: w.answerDeadline, HoldGrace: w.cfg.holdGrace(), HoldBytes: c.HoldMaxBytes,
 		HoldEntries: max(c.StreamMaxEvents/2, 1), // leaves room for commands, and for messages that a dead socket has swallowed

@@ -65,8 +65,10 @@ type Config struct {
 
 	HandshakeTimeout time.Duration // 10 s
 	ReconnectMax     time.Duration // the longest backoff, unless Retry-After is longer; 30 s
-	StoreTimeout     time.Duration // how long a session waits for the store; 5 s
 	PingInterval     time.Duration // 20 s
+	// StoreTimeout is how long a session waits for the store. The default is 5 s, but 45 s for a SharedStore unless the session can
+	// continue unrecorded.
+	StoreTimeout time.Duration
 
 	// HoldGrace (negative for none) is how long a raw backend's connection stays open without a client. The default is 60 s from
 	// the client's departure or the last message, and at most 10 minutes. MaxHeld (1000) is the number of such connections, which

@@ -141,10 +141,10 @@ func (s *Server) callStore(ctx context.Context, q request, call func(context.Con
 	}
 	if q.relay {
 		var cancel context.CancelFunc
-		ctx, cancel = s.whileStoreResponds(ctx, q.after)
+		ctx, cancel = s.whileStoreResponds(ctx, q)
 		defer cancel()
 	}
-	return s.openings.Do(ctx, call)
+	return s.openings.For(q.session).Do(ctx, call)
 }
 
 // resume returns the position after which the replay starts, and false if the client would miss something.

@@ -19,6 +19,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
 // The concurrent calls to the store that each gate always allows. A replay's read may return a megabyte.
@@ -29,6 +30,10 @@ const (
 	minReplays   = 2
 )
 
+// failoverTime outlasts the restart of a shared store, or the election of its new primary. That takes about 20 s in a Valkey Cluster,
+// and over 30 s with Sentinel.
+const failoverTime = 45 * time.Second
+
 // Server is the handler of GET /websocket. Its sockets outlive their requests, so http.Server.Shutdown does not end them:
 // call Shutdown.
 type Server struct {
@@ -36,7 +41,7 @@ type Server struct {
 	shared       *session.Shared
 	options      socket.Options // of client sockets
 	unmarked     unmarkedSpans
-	openings     *gate.Gate
+	openings     *gate.Set
 	handshakes   *prometheus.CounterVec
 	provenLogins sync.Map // the routes, with their login settings, whose site has named a user
 	// lifetime ends when the server drains and has no client left.
@@ -76,10 +81,18 @@ func New(cfg Config) *Server {
 	if cfg.HoldGrace == 0 {
 		maxHoldTime = 10 * time.Minute
 	}
+	var outageTimeout time.Duration
+	if cfg.StoreTimeout == 0 && cfg.SharedStore {
+		outageTimeout = failoverTime
+	}
 	cfg = cfg.withDefaults()
+	shardOf := func(string) int { return 0 }
+	if store, ok := cfg.Store.(transcript.Sharded); ok {
+		shardOf = store.ShardOf
+	}
 	s := &Server{cfg: cfg, clients: map[*slot]struct{}{}}
 	s.lifetime, s.stop = context.WithCancel(context.Background())
-	s.openings = gate.New(minOpenings, cfg.HandshakeTimeout)
+	s.openings = gate.NewSet(minOpenings, cfg.HandshakeTimeout, shardOf)
 	// Each direction has its own pool, because a backend may read no command until the node has read its events.
 	s.options = socket.Options{MaxMessageBytes: cfg.MaxMessageBytes, PingInterval: cfg.PingInterval, Memory: budget.New(cfg.Memory)}
 	upstream := s.options
@@ -90,16 +103,16 @@ func New(cfg Config) *Server {
 			MaxActive: cfg.MaxUpstreams, MaxWaiting: cfg.MaxWaiting, ConnectRPS: cfg.ConnectRPS, SlowStartRPS: cfg.SlowStartRPS,
 			RateRises: rateRises,
 		}),
-		Live:             gate.New(minLiveCalls, cfg.StoreTimeout),
-		Replays:          gate.New(minReplays, cfg.StoreTimeout),
-		Closings:         gate.New(minClosings, cfg.StoreTimeout),
+		Live:             gate.NewSet(minLiveCalls, cfg.StoreTimeout, shardOf),
+		Replays:          gate.NewSet(minReplays, cfg.StoreTimeout, shardOf),
+		Closings:         gate.NewSet(minClosings, cfg.StoreTimeout, shardOf),
 		Dialer:           socket.Dialer{Options: upstream, DialContext: cfg.Dial, TLS: cfg.TLS, Authorities: cfg.Authorities},
 		SessionContext:   cfg.SessionContext,
 		Blocked:          func(err error) bool { return errors.Is(err, ErrBlocked) },
 		HandshakeTimeout: cfg.HandshakeTimeout, StoreTimeout: cfg.StoreTimeout, ReconnectMax: cfg.ReconnectMax, ReadBatch: cfg.ReadBatch,
 		SharedStore: cfg.SharedStore, HoldGrace: cfg.HoldGrace, MaxHeld: cfg.MaxHeld, HoldBytes: cfg.HoldBytes, HoldEntries: cfg.HoldEntries,
-		MaxHoldTime: maxHoldTime,
-		Metrics:     session.NewMetrics(cfg.Registerer), Logger: cfg.Logger,
+		MaxHoldTime: maxHoldTime, OutageTimeout: outageTimeout,
+		Metrics: session.NewMetrics(cfg.Registerer), Logger: cfg.Logger,
 	}
 	s.registerMetrics()
 	return s

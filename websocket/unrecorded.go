@@ -14,7 +14,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
-	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
 const (
@@ -70,16 +69,17 @@ func (s *Server) onUnrecorded(q request) func(session.Span) <-chan struct{} {
 
 // whileStoreResponds returns a context that ends when no handshake has succeeded for relayWait. A store that is only busy keeps it alive.
 // A client with a recorded cursor would lose its replay, so it waits as long as an open socket does.
-func (s *Server) whileStoreResponds(ctx context.Context, after protocol.Cursor) (context.Context, context.CancelFunc) {
+func (s *Server) whileStoreResponds(ctx context.Context, q request) (context.Context, context.CancelFunc) {
 	wait := relayWait
-	if _, unrecorded := session.SpanOf(after); !unrecorded && !after.IsZero() {
+	if _, unrecorded := session.SpanOf(q.after); !unrecorded && !q.after.IsZero() {
 		wait = max(wait, s.cfg.StoreTimeout)
 	}
+	openings := s.openings.For(q.session)
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
 		for left := wait; left > 0 && ctxtime.Sleep(ctx, left); {
-			left = wait - s.openings.SinceSuccess()
+			left = wait - openings.SinceSuccess()
 		}
 	}()
 	return ctx, cancel

@@ -49,6 +49,12 @@ type Renewer interface {
 	Renew(ctx context.Context, session string) error
 }
 
+// Sharded is a Store with parts that fail separately. Calls that wait for one part then delay no call to another.
+type Sharded interface {
+	// ShardOf returns the number of the part that has a session's transcript. It must not block.
+	ShardOf(session string) int
+}
+
 // ErrFull, wrapped in an error of Append, means that the store has no room for the entries now. Nothing of the batch is applied.
 // A batch without entries may still succeed.
 var ErrFull = errors.New("no room for the transcript")

@@ -7,5 +7,7 @@
 // reply that arrives after its caller timed out allows the next probe at once. An error reply, such as for a wrong password or a
 // lack of memory, does not count as an outage. Each kind of error reply is logged once a minute.
 //
+// With [DoOn], one shard of a Valkey Cluster that fails does not stop the calls to the others.
+//
 // Single servers, Sentinel and Valkey Cluster are all supported; see [Target].
 package link

@@ -43,6 +43,7 @@ type Link struct {
 	dialer  tlsDialer
 	open    func(context.Context, string, *net.Dialer, *tls.Config) (net.Conn, error)
 	names   names
+	shards  shards
 
 	addRoundTrips bool
 	roundTrip     atomic.Int64 // a time.Duration; 0 before the first reply
@@ -84,6 +85,15 @@ func New(c Config) (*Link, error) {
 // running for a while, and its commands may still take effect. f must return the client's errors, because the circuit breaker
 // uses them to judge Valkey's health.
 func Do[T any](ctx context.Context, l *Link, f func(context.Context, valkey.Client) (T, error)) (T, error) {
+	return do(ctx, l, &l.breaker, f)
+}
+
+// DoOn is Do for commands on the hash slot of key. In a Valkey Cluster, each shard has its own circuit breaker for such calls.
+func DoOn[T any](ctx context.Context, l *Link, key string, f func(context.Context, valkey.Client) (T, error)) (T, error) {
+	return do(ctx, l, l.breakerOf(l.ShardOf(key)), f)
+}
+
+func do[T any](ctx context.Context, l *Link, b *breaker, f func(context.Context, valkey.Client) (T, error)) (T, error) {
 	type outcome struct {
 		value T
 		err   error
@@ -93,7 +103,7 @@ func Do[T any](ctx context.Context, l *Link, f func(context.Context, valkey.Clie
 		return none, err
 	}
 	began := time.Now()
-	if err := l.breaker.allow(began); err != nil {
+	if err := b.allow(began); err != nil {
 		return none, err
 	}
 	done := make(chan outcome, 1)
@@ -111,7 +121,7 @@ func Do[T any](ctx context.Context, l *Link, f func(context.Context, valkey.Clie
 			l.leaveReplica(c, o.err)
 		}
 		if !isOutage(o.err) {
-			l.breaker.markResponsive()
+			b.markResponsive()
 		}
 		done <- o
 	}, func() { done <- outcome{err: ErrClosed} })
@@ -121,14 +131,14 @@ func Do[T any](ctx context.Context, l *Link, f func(context.Context, valkey.Clie
 	select {
 	case o := <-done:
 		o.err = l.dialer.explain(o.err)
-		l.breaker.record(began, time.Now(), o.err)
+		b.record(began, time.Now(), o.err)
 		return o.value, o.err
 	case <-limit.C:
 		err := l.dialer.explain(fmt.Errorf("valkey did not respond within %v: %w", timeout, context.DeadlineExceeded))
-		l.breaker.record(began, time.Now(), err)
+		b.record(began, time.Now(), err)
 		return none, err
 	case <-ctx.Done(): // not a failure of Valkey
-		l.breaker.abandon()
+		b.abandon()
 		return none, ctx.Err()
 	}
 }
@@ -154,6 +164,7 @@ func (l *Link) connected() (valkey.Client, error) {
 			return nil, fmt.Errorf("connect to valkey: %w", err)
 		}
 		l.client = c
+		l.shards.connected(c)
 	}
 	return l.client, nil
 }

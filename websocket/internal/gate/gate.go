@@ -40,11 +40,16 @@ func New(minimum int, timeout time.Duration) *Gate {
 // Do waits for a permit, runs call with the timeout and returns its error. The wait fails only if ctx ends, or if no other call
 // succeeds for the length of the timeout.
 func (g *Gate) Do(ctx context.Context, call func(context.Context) error) error {
-	if err := g.enter(ctx); err != nil {
+	return g.DoWithin(ctx, g.timeout, call)
+}
+
+// DoWithin is Do with another timeout.
+func (g *Gate) DoWithin(ctx context.Context, timeout time.Duration, call func(context.Context) error) error {
+	if err := g.enter(ctx, timeout); err != nil {
 		return err
 	}
 	start := time.Now()
-	ctx, cancel := context.WithDeadline(ctx, start.Add(g.timeout))
+	ctx, cancel := context.WithDeadline(ctx, start.Add(timeout))
 	defer cancel()
 	err := call(ctx)
 	g.leave(start, err == nil)
@@ -58,7 +63,7 @@ func (g *Gate) SinceSuccess() time.Duration {
 	return time.Since(g.succeededAt)
 }
 
-func (g *Gate) enter(ctx context.Context) error {
+func (g *Gate) enter(ctx context.Context, timeout time.Duration) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.running == 0 { // the next burst may have larger replies
@@ -71,7 +76,7 @@ func (g *Gate) enter(ctx context.Context) error {
 	permit := make(chan struct{})
 	waiter := g.waiters.PushBack(permit)
 	defer g.waiters.Remove(waiter)
-	for left := g.timeout; left > 0; left = g.timeout - time.Since(g.succeededAt) {
+	for left := timeout; left > 0; left = timeout - time.Since(g.succeededAt) {
 		g.mu.Unlock()
 		select {
 		case <-permit:
@@ -86,7 +91,7 @@ func (g *Gate) enter(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("no call to the store has succeeded for %v: %w", g.timeout, context.DeadlineExceeded)
+	return fmt.Errorf("no call to the store has succeeded for %v: %w", timeout, context.DeadlineExceeded)
 }
 
 func (g *Gate) leave(start time.Time, succeeded bool) {

@@ -22,12 +22,16 @@ type bypass struct {
 	outbox   *outbox
 
 	// onSpan is Session.OnUnrecorded.
-	onSpan func(Span) (marked <-chan struct{})
-	last   protocol.Cursor // of the last message; zero until Start. The monitor guards it.
+	onSpan    func(Span) (marked <-chan struct{})
+	returning bool
+	last      protocol.Cursor // of the last message; zero until Start. The monitor guards it.
 }
 
-// Allow sets the function that Start calls. Nil forbids the bypass.
-func (p *bypass) Allow(onSpan func(Span) <-chan struct{}) { p.onSpan = onSpan }
+// Allow takes the function that Start calls, and Session.Returning. A nil function forbids the bypass.
+func (p *bypass) Allow(onSpan func(Span) <-chan struct{}, returning bool) {
+	p.onSpan = onSpan
+	p.returning = returning
+}
 
 // Active reports whether the session is unrecorded.
 func (p *bypass) Active() bool { return !p.last.IsZero() }
@@ -35,6 +39,16 @@ func (p *bypass) Active() bool { return !p.last.IsZero() }
 // CanTakeOver reports whether both connections can continue without the store. If not, the client's next socket opens unrecorded.
 func (p *bypass) CanTakeOver() bool {
 	return p.onSpan != nil && !p.life.Ending() && p.backend.Connected() && p.client.UpToDate() && !p.recorder.HasQueued()
+}
+
+// NeedsStore reports whether a failure of the store would end the session for good. That includes a site's unnamed session whose
+// page has left the holder's socket, because the page can reach its backend connection only through the store.
+func (p *bypass) NeedsStore() bool {
+	if p.onSpan == nil {
+		return true
+	}
+	follows := p.returning && !p.holder.Active()
+	return p.site.OneConnection && !p.site.Named && (follows || p.client.Left())
 }
 
 // Start stops the recorder. It continues the span of a cursor that has one, and otherwise begins a span.

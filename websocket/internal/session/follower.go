@@ -15,6 +15,9 @@ const heartbeat = 5 * time.Second
 // followerTimeout is how long after their last heartbeat the followers count as gone.
 const followerTimeout = heartbeat * 3 / 2
 
+// storeAwayTime is more than a working store takes for a call.
+const storeAwayTime = time.Second
+
 // follower uses another socket's connection to a raw backend. It runs in the goroutine that later dials, which owns its state.
 type follower struct {
 	*env
@@ -105,7 +108,21 @@ func (f *follower) beat(holder string) bool {
 		}
 		return f.deliveredMuch(delivered, deliveredBytes)
 	})
-	return early || f.tracker.Current().Answered >= asked
+	return early || f.awaitLateAnswer(asked)
+}
+
+// awaitLateAnswer reports whether the holder has answered a heartbeat after all. It cannot answer while the store is away, so it
+// gets more time if the store has only just returned. It blocks.
+func (f *follower) awaitLateAnswer(asked int) bool {
+	answered := func() bool { return f.tracker.Current().Answered >= asked }
+	start := time.Now()
+	if !answered() {
+		f.tracker.Commit(func(*connections) {})
+	}
+	if time.Since(start) > storeAwayTime {
+		f.mon.AwaitFor(heartbeat, func() bool { return answered() || f.life.Ending() })
+	}
+	return answered()
 }
 
 // deliveredMuch reports whether the client has received so much since a heartbeat that the next is due early. The holder stops

@@ -105,7 +105,7 @@ func (s *Session) cancelOpening() {
 
 // updateConnections is tracker.Commit for a session that is not running. It returns the new state.
 func (s *Session) updateConnections(ctx context.Context, change func(*connections)) (c connections, _ error) {
-	err := s.Live.Do(ctx, func(ctx context.Context) error {
+	err := s.Live.For(s.id).Do(ctx, func(ctx context.Context) error {
 		for {
 			page, err := s.Store.Read(ctx, s.id, protocol.Cursor{}, 1)
 			c = decodeConnections(page.Connections)

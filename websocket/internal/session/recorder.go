@@ -119,7 +119,14 @@ func (r *recorder) Idle() bool { return !r.recording }
 // due reports whether there is a reason for a batch. A raw session's settled commands wait for the next one.
 func (r *recorder) due() bool {
 	settles := len(r.reported) > 0 && !r.raw
-	return len(r.inbox) > 0 || r.tracker.Pending() > 0 || settles || r.claim
+	return len(r.inbox) > 0 && !r.holdsCommands() || r.tracker.Pending() > 0 || settles || r.claim
+}
+
+// holdsCommands reports whether the inbox waits for this socket's backend connection. From the store's queue, its commands would go to
+// the connection of another socket, whose client may be gone. They are unconfirmed meanwhile, so a crash makes the client resend
+// them. A socket that ends first queues them after all.
+func (r *recorder) holdsCommands() bool {
+	return !r.raw && !r.backend.Connected() && r.events.count == 0 && !r.life.Ending() && r.tracker.OpenElsewhere()
 }
 
 // record appends the inbox to the transcript as one batch and passes on what was recorded. It reports whether there may be more
@@ -188,6 +195,9 @@ func (r *recorder) takeInbox() []transcript.Entry {
 		if time.Now().Before(r.retryAt) {
 			return nil
 		}
+	}
+	if r.holdsCommands() {
+		return nil
 	}
 	inbox := r.inbox
 	r.inbox = nil

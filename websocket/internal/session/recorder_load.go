@@ -76,6 +76,9 @@ func (r *recorder) Account() {
 		commands, events = 0, 0
 	} else if !r.backend.Connected() && commands > budget.FreeBytes {
 		commands -= r.outbox.Bytes() // A backend that stays away must not hold up the other sessions.
+		if r.holdsCommands() {
+			commands -= sizeOf(r.inbox)
+		}
 	}
 	r.commandLease.Set(int64(commands))
 	r.eventLease.Set(int64(events + r.client.BufferedBytes()))

@@ -129,7 +129,7 @@ func (s *Session) Start(conn *socket.Conn, after protocol.Cursor, state transcri
 	s.recorder.Start(state)
 	s.tracker.Start(state.Connections)
 	s.client.Start(conn, after, state.Bounds, s.OnClientLeft)
-	s.bypass.Allow(s.OnUnrecorded)
+	s.bypass.Allow(s.OnUnrecorded, s.Returning)
 	if state.Bounds == (transcript.Bounds{}) {
 		s.bypass.Start(after)
 	} else {
@@ -186,6 +186,7 @@ func (s *Session) shutDown() {
 	defer linger.Stop()
 	s.mon.Lock()
 	defer s.mon.Unlock()
+	s.recorder.StartRecording() // of the commands that it has held back
 	s.mon.Await(func() bool { return !s.backend.Busy() && s.recorder.CommandsSettled() })
 	s.backend.Close()
 	if s.raw {

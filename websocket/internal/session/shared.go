@@ -23,7 +23,7 @@ type Shared struct {
 	Scheduler *scheduler.Scheduler
 	Dialer    socket.Dialer
 	// Each call to the Store passes one of these gates, so that sockets which come or go together do not delay the others.
-	Live, Replays, Closings *gate.Gate
+	Live, Replays, Closings *gate.Set
 	// CommandMemory and EventMemory are the memory for large messages from clients and from backends. They may be nil.
 	CommandMemory, EventMemory *budget.Pool
 	// SessionContext derives the context of a session's dial. It may be nil.
@@ -33,6 +33,8 @@ type Shared struct {
 
 	HandshakeTimeout, StoreTimeout, ReconnectMax time.Duration
 	ReadBatch                                    int
+	// OutageTimeout replaces StoreTimeout for a session that would end without the store.
+	OutageTimeout time.Duration
 
 	// SharedStore means that other processes may write to Store.
 	SharedStore bool
@@ -93,13 +95,17 @@ type env struct {
 }
 
 // storeCall runs call through a gate, with the monitor released.
-func (e *env) storeCall(g *gate.Gate, call func(ctx context.Context) error) (err error) {
-	e.mon.Unlocked(func() { err = g.Do(e.life.Storing, call) })
+func (e *env) storeCall(g *gate.Set, call func(ctx context.Context) error) (err error) {
+	timeout := e.StoreTimeout
+	if !e.life.Ending() && e.bypass.NeedsStore() {
+		timeout = max(timeout, e.OutageTimeout)
+	}
+	e.mon.Unlocked(func() { err = g.For(e.id).DoWithin(e.life.Storing, timeout, call) })
 	return err
 }
 
 // readPage reads up to limit entries of the transcript. It blocks.
-func (e *env) readPage(g *gate.Gate, after protocol.Cursor, limit int) (page transcript.Page, err error) {
+func (e *env) readPage(g *gate.Set, after protocol.Cursor, limit int) (page transcript.Page, err error) {
 	err = e.storeCall(g, func(ctx context.Context) error {
 		page, err = e.Store.Read(ctx, e.id, after, limit)
 		return err

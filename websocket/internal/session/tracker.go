@@ -38,6 +38,16 @@ func (t *tracker) Differs(stored string) bool { return stored != t.stored && !t.
 // IsOpen reports whether this socket has a backend connection without a recorded end.
 func (t *tracker) IsOpen() bool { return t.open }
 
+// OpenElsewhere reports whether another socket of the session may have a backend connection.
+func (t *tracker) OpenElsewhere() bool {
+	for writer := range t.current.Open {
+		if writer != t.writer && (t.SharedStore || t.isLocal(writer)) {
+			return true
+		}
+	}
+	return false
+}
+
 // Edit queues a change for the next batch. After a conflict, change is called again with the newer state.
 func (t *tracker) Edit(change func(*connections)) {
 	if t.recorder.Stopped() {

@@ -157,13 +157,14 @@ func (s *Store) attempt(ctx context.Context, c call) ([]valkey.ValkeyMessage, er
 
 // exec runs a script once. It hides a moving slot from the link's circuit breaker, which would fail the other sessions too.
 func (s *Store) exec(ctx context.Context, c call) (valkey.ValkeyResult, error) {
-	result, err := link.Do(ctx, s.cfg.Link, func(ctx context.Context, client valkey.Client) (valkey.ValkeyResult, error) {
+	run := func(ctx context.Context, client valkey.Client) (valkey.ValkeyResult, error) {
 		result := c.script.Exec(ctx, client, c.keys, c.args)
 		if hasCode(result.Error(), "TRYAGAIN") {
 			return result, nil
 		}
 		return result, result.Error()
-	})
+	}
+	result, err := link.DoOn(ctx, s.cfg.Link, c.keys[0], run)
 	if err != nil && ctx.Err() == nil {
 		s.failedAt.Store(time.Now().UnixNano())
 	}
@@ -189,6 +190,14 @@ func (s *Store) Open(ctx context.Context, session string) (transcript.State, err
 		return transcript.State{}, fmt.Errorf("open transcript: %w", err)
 	}
 	return decodeState(reply, c)
+}
+
+// ShardOf implements transcript.Sharded.
+func (s *Store) ShardOf(session string) int {
+	if !s.cfg.Link.Sharded() {
+		return 0
+	}
+	return s.cfg.Link.ShardOf(s.cfg.Prefix + transcript.KeyOf(session).String())
 }
 
 // TTL implements transcript.Renewer.

@@ -186,3 +186,35 @@ func TestWebSocketCommandIsDeliveredOnceOrReportedWhereverTheNodeDies(t *testing
 		}
 	}
 }
+
+// A phone has changed networks. The node takes its earlier socket for alive until that has missed two pongs.
+func TestWebSocketCommandGoesToItsOwnSocketsBackendConnection(t *testing.T) {
+	fixture.RunWS(t, nil, func(t *testing.T, _ *nodetest.Fleet, n *nodetest.Node, s fixture.WSStage) {
+		_, earlier := s.Open(n.URL(), "session_id=s")
+		s.Refuse(http.Header{"Retry-After": {"20"}})
+		client := s.Dial(n.URL(), "session_id=s")
+		client.Command("c1")
+		time.Sleep(5 * time.Second)
+		earlier.Event("e1") // its batch would claim a queued command
+		client.Until("event e1")
+		s.Respond(nil, nil)
+		time.Sleep(20 * time.Second)
+		if len(earlier.Inbox) > 0 {
+			t.Fatalf("the earlier connection got %s", fixture.WSBrief(<-earlier.Inbox))
+		}
+		s.Accept().Expect("command c1")
+		client.Until("command_recorded c1")
+	})
+}
+
+func TestWebSocketCommandIsRecordedOnceTheOtherSocketHasGone(t *testing.T) {
+	fixture.RunWS(t, nil, func(_ *testing.T, _ *nodetest.Fleet, n *nodetest.Node, s fixture.WSStage) {
+		earlier, _ := s.Open(n.URL(), "session_id=s")
+		s.Refuse(http.Header{"Retry-After": {"3600"}})
+		client := s.Dial(n.URL(), "session_id=s")
+		client.Command("c1")
+		client.Until("reconnecting")
+		earlier.Conn.CloseNow()
+		client.Until("command_recorded c1")
+	})
+}

@@ -44,14 +44,15 @@ func TestWebSocketWaitingCommandsAreBoundedInBytes(t *testing.T) {
 
 func TestWebSocketReportsACommandThatAnotherSocketTook(t *testing.T) {
 	fixture.RunWS(t, func(c *node.Config) { c.WebSocket.MaxUpstreamConnections = 1 }, func(_ *testing.T, _ *nodetest.Fleet, n *nodetest.Node, s fixture.WSStage) {
-		old, backend := s.Open(n.URL(), "session_id=s")
+		blocker, _ := s.Open(n.URL(), "session_id=other")
+		old := s.Dial(n.URL(), "session_id=s")
+		old.Until("waiting 1")
 		client := s.Dial(n.URL(), "session_id=s")
-		client.Until("waiting 1")
+		client.Until("waiting 2")
 		client.Command("c1")
 		client.Expect("command_recorded c1")
-		backend.Event("e")
-		backend.Expect("command c1")
-		client.Expect("event e")
+		blocker.Conn.CloseNow()
+		s.Accept().Expect("command c1")
 		old.Conn.CloseNow()
 		client.Until("maybe_executed c1")
 	})
