@@ -179,7 +179,9 @@ func (w *reportWiring) checks(ctx context.Context) diagnosis.Checks {
 			c.Setting = "AQUIFER_FLY_REGIONS"
 		}
 	}
-	c.Outages, c.Conditions = w.jobs.targets.Outages(self.ID), w.conditions(ctx)
+	c.DownHosts = w.jobs.targets.DownHosts(self.ID)
+	c.Outages = diagnosis.DescribeOutages(c.DownHosts)
+	c.Conditions = w.conditions(ctx)
 	c.StoreFull = w.storage.overLimit()
 	for _, f := range w.features {
 		if f.Diagnose != nil {

@@ -41,7 +41,11 @@ func (c *fleetCommand) Run(p *process, node *client.Client) error {
 
 func formatFleet(health client.FleetHealth) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, as seen from %s\n\n", plural(len(health.Faults), "fault"), printable(health.SeenFrom))
+	headline := plural(len(health.Faults), "fault")
+	if len(health.DownHosts) > 0 {
+		headline += " and " + plural(len(health.DownHosts), "host") + " down"
+	}
+	fmt.Fprintf(&b, "%s, as seen from %s\n\n", headline, printable(health.SeenFrom))
 	printFindings(&b, "FAULT", health.Faults)
 	printFindings(&b, "DOWN", health.Outages)
 	printFindings(&b, "notice", health.Notices)
@@ -74,9 +78,9 @@ func printFindings(b *strings.Builder, label string, findings []string) {
 	}
 }
 
-// readFaults returns the fleet's faults and outages, or none if the token or the node's release does not provide them.
-func readFaults(ctx context.Context, node *client.Client) (faults, outages []string, _ error) {
-	health, err := node.FleetHealth(ctx)
+// readFaults returns the fleet's faults and a scope's outages, or none if the token or the node's release lacks them.
+func readFaults(ctx context.Context, node *client.Client, scope string) (faults, outages []string, _ error) {
+	health, err := node.FleetHealthIn(ctx, scope)
 	if isForbidden(err) || errors.Is(err, client.ErrForeign) {
 		return nil, nil, nil
 	}
@@ -90,7 +94,7 @@ func (*fleetCommand) examples() string {
 
 The node asks all others, in every region, and responds within four seconds. A fault needs your
 attention, and makes the exit code 1. A notice describes a state that may be intended.
-DOWN names a target or a webhook receiver whose work waits for it.
+DOWN names a target or a webhook receiver whose work waits for it, with the sum over all nodes.
 JOBS counts unfinished jobs and pending webhooks. For a node that is down, it is the last known number.
 
 Try next: aquifer status

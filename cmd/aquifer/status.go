@@ -37,7 +37,7 @@ type nodeStatus struct {
 	Routes   []client.Route  `json:"routes,omitzero"` // nil if the token or the node's release does not provide them
 	// Traffic covers the cluster. It is zero without an admin token, and with --user.
 	Traffic client.TrafficReport `json:"traffic,omitzero"`
-	// Faults and Outages cover the fleet. They are empty with a user token.
+	// Faults cover the fleet, and so do Outages in JSON. They are empty with a user token.
 	Faults  []string `json:"faults,omitempty"`
 	Outages []string `json:"outages,omitempty"`
 }
@@ -76,7 +76,11 @@ func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io
 		s.Stats.MissingNodes = slices.Compact(slices.Sorted(slices.Values(append(s.Stats.MissingNodes, report.MissingNodes...))))
 	}
 	if err == nil {
-		s.Faults, s.Outages, err = readFaults(ctx, node)
+		scope := c.scope(false)
+		if c.JSON {
+			scope = client.ScopeFleet
+		}
+		s.Faults, s.Outages, err = readFaults(ctx, node, scope)
 	}
 	if isForbidden(err) {
 		_, _ = fmt.Fprintln(stderr, "the node's totals and targets are not shown: they need an API or admin token")
@@ -258,9 +262,9 @@ func (*statusCommand) examples() string {
   watch aquifer status --fleet
   aquifer status --json | jq .stats.backlog
 
-The status opens with the faults that aquifer fleet shows. Then comes the state of each busy route in
-the whole cluster, and what takes the time of its backends. That part needs an admin token if the node
-has tokens.
+The status opens with the faults that aquifer fleet shows, and the hosts that are down for the nodes
+that it covers. Then comes the state of each busy route in the whole cluster, and what takes the time
+of its backends. That part needs an admin token if the node has tokens.
 
   agent       the name that a program gives itself, or "browsers"
   DEMAND      the share of the backend time that all requests would take, including the unsent ones

@@ -11,6 +11,36 @@ type Health struct {
 	SeenFrom string `json:"seen_from"` // the ID of the node that responds
 	Findings
 	Regions []Region `json:"regions"` // by name
+	// DownHosts lists each host of Outages once, the one with the most waiting work first.
+	DownHosts []DownHost `json:"down_hosts,omitempty"`
+	// NoticeDetails has an element for each of Notices.
+	NoticeDetails []Notice `json:"notice_details,omitempty"`
+}
+
+// DownHost is a target or a webhook receiver for which work waits. Times are Unix ms.
+type DownHost struct {
+	Host     string   `json:"host"`   // as filters and overrides name it
+	Target   string   `json:"target"` // scheme://host[:port], or pool:ID
+	Jobs     int      `json:"jobs"`
+	Webhooks int      `json:"webhooks"`
+	Partial  bool     `json:"partial,omitzero"` // only a path is down
+	Since    int64    `json:"since"`
+	Until    int64    `json:"until"` // when the work begins to fail
+	Error    string   `json:"error,omitempty"`
+	Nodes    []string `json:"nodes"`
+}
+
+// Notice is a state that may be intended. Only Kind and Text are always set.
+type Notice struct {
+	Kind    string   `json:"kind"` // paused, limited, rejected, failed, region, node or other
+	Subject string   `json:"subject,omitempty"`
+	Nodes   []string `json:"nodes,omitempty"`
+	At      int64    `json:"at,omitzero"` // Unix ms
+	Limits  string   `json:"limits,omitempty"`
+	// Command ends the state. Scope is that of the command, if the responding node can run it for all of Nodes.
+	Command string `json:"command,omitempty"`
+	Scope   string `json:"scope,omitempty"`
+	Text    string `json:"text"`
 }
 
 // Findings are sentences for an operator, which say what has happened and what to do.

@@ -12,5 +12,12 @@ type FleetHealth = fleetwire.Health
 
 // FleetHealth returns what is wrong in any region or node. It takes up to four seconds if some nodes do not respond.
 func (c *Client) FleetHealth(ctx context.Context) (FleetHealth, error) {
-	return fetch[FleetHealth](ctx, c, request{method: http.MethodGet, path: "/fleet/health"})
+	return c.FleetHealthIn(ctx, "")
+}
+
+// FleetHealthIn is FleetHealth with only the outages, overrides and undelivered webhooks of the nodes in a scope.
+// A node of v0.11.0 ignores the scope, and reports neither DownHosts nor NoticeDetails.
+func (c *Client) FleetHealthIn(ctx context.Context, scope string) (FleetHealth, error) {
+	query := queryOf(map[string]string{"scope": scope})
+	return fetch[FleetHealth](ctx, c, request{method: http.MethodGet, path: "/fleet/health", query: query})
 }

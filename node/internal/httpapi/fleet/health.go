@@ -11,8 +11,10 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/diagnosis"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
@@ -45,7 +47,13 @@ type source struct {
 }
 
 func (s *Service) serveHealth(w http.ResponseWriter, r *http.Request) {
+	scope, err := fanout.ParseScope(r.URL.Query().Get("scope"), fanout.Fleet)
+	if invalid, ok := errors.AsType[*fault.Error](err); ok {
+		httpjson.Error(w, http.StatusBadRequest, invalid.Detail)
+		return
+	}
 	survey := merge(s.NodeID, s.askAll(r.Context()))
+	survey.Scope = scope
 	ctx, cancel := context.WithTimeout(r.Context(), copiesTimeout)
 	defer cancel()
 	survey.Absent = inParallel(survey.Absent, func(a diagnosis.Absent) diagnosis.Absent {

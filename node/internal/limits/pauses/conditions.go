@@ -12,6 +12,7 @@ import (
 // Condition is a pause or a limit that is in effect on this node. It mirrors diagnosis.Condition.
 type Condition struct {
 	Kind, Name, Limits, Reach string
+	Scope                     fanout.Scope
 	At                        int64
 }
 
@@ -32,11 +33,20 @@ func (s *Service) InEffect(overrides map[string]store.Override) (all []Condition
 			}
 			if isLoopback(host) {
 				c.Reach = string(fanout.Node)
+			} else if rs[regionKey(host, allRegions)].Paused {
+				c.Scope = fanout.Fleet
 			}
 			all = append(all, c)
 		}
 		if text := describeLimits(o); text != "" {
-			all = append(all, Condition{Kind: "limited", Name: host, Limits: text, At: cmp.Or(s.followed(commands, host).SetAt, o.SetAt)})
+			l := s.followed(commands, host)
+			c := Condition{Kind: "limited", Name: host, Limits: text, At: cmp.Or(l.SetAt, o.SetAt)}
+			if l.scope == allRegions {
+				c.Scope = fanout.Fleet
+			} else if l.SetAt != 0 && l.isShared() {
+				c.Scope = fanout.Region
+			}
+			all = append(all, c)
 		}
 	}
 	return all

@@ -2,11 +2,11 @@ package targets
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -90,31 +90,28 @@ func (p *Policy) ScalableTargets() (targets []string) {
 }
 
 // maxListedOutages caps the targets, and the receivers, that a node reports as down.
-const maxListedOutages = 5
+const maxListedOutages = 100
 
-// Outages returns a sentence for each host whose work waits at the given node, the largest backlogs first.
-func (s *Service) Outages(node string) []string {
-	return append(outagesOf(s.jobs, "jobs", node), outagesOf(s.webhooks, "webhooks", node)...)
+// DownHosts returns the targets and then the receivers for which work waits at the given node.
+func (s *Service) DownHosts(node string) []fleetwire.DownHost {
+	receivers := downHostsOf(s.webhooks, node)
+	for i, h := range receivers {
+		receivers[i].Webhooks = h.Jobs
+		receivers[i].Jobs = 0
+	}
+	return append(downHostsOf(s.jobs, node), receivers...)
 }
 
-func outagesOf(q *queue.Queue, work, node string) (outages []string) {
-	const clock = "15:04:05 MST"
+// downHostsOf returns the hosts of a queue that are down, the largest backlog first.
+func downHostsOf(q *queue.Queue, node string) (hosts []fleetwire.DownHost) {
 	down := slices.DeleteFunc(q.Views(), func(v queue.View) bool { return v.Held.Since.IsZero() })
 	slices.SortStableFunc(down, func(a, b queue.View) int { return cmp.Compare(b.Backlog, a.Backlog) })
 	for _, v := range down[:min(len(down), maxListedOutages)] {
-		subject := v.Target
-		if v.Held.Partial > 0 {
-			subject = "A path of " + subject
-		}
-		outage := fmt.Sprintf("%s has been down since %s. Its %s (%d) wait at %s, and begin to fail at %s.",
-			subject, v.Held.Since.UTC().Format(clock), work, cmp.Or(v.Held.Partial, v.Backlog), node, v.Held.Until.UTC().Format(clock))
-		if v.Held.Error != "" {
-			outage += " Last error: " + v.Held.Error
-		}
-		outages = append(outages, outage)
+		hosts = append(hosts, fleetwire.DownHost{
+			Host: job.Lane{Target: v.Target}.Host(), Target: v.Target, Nodes: []string{node},
+			Jobs: cmp.Or(v.Held.Partial, v.Backlog), Partial: v.Held.Partial > 0,
+			Since: v.Held.Since.UnixMilli(), Until: v.Held.Until.UnixMilli(), Error: v.Held.Error,
+		})
 	}
-	if len(down) > maxListedOutages {
-		outages = append(outages, fmt.Sprintf("In all, %s wait at %s for %d hosts that are down.", work, node, len(down)))
-	}
-	return outages
+	return hosts
 }

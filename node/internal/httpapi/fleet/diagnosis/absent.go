@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 )
 
@@ -30,31 +31,35 @@ func (a Absent) holdsJobs() bool {
 func (d *diagnosis) checkAbsent(a Absent) {
 	jobs := describeJobs([]Absent{a}, a.ID)
 	var forget, unlist string
+	fields := fleetwire.Notice{Kind: "node", Subject: a.ID}
 	if a.MayHold(census.Work) && a.Copies == 0 && (!a.TakenOver || a.Uncopied > 0) {
-		forget = " Filters and drains fail without it. If its disk is gone, run `aquifer cluster forget " + a.ID + "`."
+		fields.Command = "aquifer cluster forget " + a.ID
+		forget = " Filters and drains fail without it. If its disk is gone, run `" + fields.Command + "`."
 	}
 	if a.Listed {
 		unlist = " If it is gone for good, remove it from any AQUIFER_CLUSTER_MEMBERS that lists it."
 	}
 	jobs += forget + unlist
+	noticef := d.noticesWith(fields)
 	switch {
 	case a.Rejection != "":
 		d.Faultf("Node %s rejects its peers (%s). %s", a.ID, a.Rejection, signatureAdvice)
 	case a.Leaving && a.holdsJobs():
 		d.Faultf("Node %s was stopped before its work was done. %s", a.ID, jobs)
 	case a.Has(census.Released) && a.Listed:
-		d.Noticef("Node %s was replaced or forgotten. Its cluster still lists it as a member.", a.ID)
+		noticef("Node %s was replaced or forgotten. Its cluster still lists it as a member.", a.ID)
 	case a.Leaving && a.Listed:
-		d.Noticef("Node %s was stopped, and left no jobs. Its cluster still lists it as a member.", a.ID)
+		noticef("Node %s was stopped, and left no jobs. Its cluster still lists it as a member.", a.ID)
 	case a.Leaving && forget != "":
-		d.Noticef("Node %s has not reported the end of its stop.%s", a.ID, forget)
+		noticef("Node %s has not reported the end of its stop.%s", a.ID, forget)
 	case a.Leaving:
 	case (a.TakenOver || a.Has(census.TakenOver)) && !a.holdsJobs() && d.hasReplacement(a):
-		d.Noticef("Node %s was replaced, and no job waits for it.%s", a.ID, unlist)
+		noticef("Node %s was replaced, and no job waits for it.%s", a.ID, unlist)
 	case a.Listed || a.holdsJobs() || a.Age(d.Now) < recentCrash:
 		d.Faultf("Node %s is down: it does not respond%s. %s", a.ID, d.lastSeen(a), jobs)
 	default:
-		d.Noticef("Node %s has dropped out of its cluster%s. No job is known to wait for it.%s", a.ID, d.lastSeen(a), forget)
+		noticef("Node %s has dropped out of its cluster%s. No job is known to wait for it.%s", a.ID,
+			d.lastSeen(a), forget)
 	}
 }
 

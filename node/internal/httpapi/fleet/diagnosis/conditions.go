@@ -2,11 +2,13 @@ package diagnosis
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
 
 // maxConditions caps the notices of each kind of Condition.
@@ -21,28 +23,39 @@ type Condition struct {
 	Limits string `json:"limits,omitempty"`
 	// Reach is node or region if the command that ends the condition cannot cover more.
 	Reach string `json:"reach,omitempty"`
-	At    int64  `json:"at"` // Unix ms
+	// Scope is that of the command that has set an override. v0.11.0 does not report it.
+	Scope fanout.Scope `json:"scope,omitempty"`
+	At    int64        `json:"at"` // Unix ms
 }
 
-// checkConditions gives one notice for the equal conditions of all nodes. The latest come first.
+// conditionGroup is the equal conditions of several nodes. It has their latest time, and the widest scope.
+type conditionGroup struct {
+	Condition
+	nodes []Node
+}
+
+// checkConditions gives one notice for the equal conditions of the nodes in the scope. The latest come first.
 func (d *diagnosis) checkConditions() {
-	nodes, latest := make(map[Condition][]Node), make(map[Condition]int64)
-	for _, n := range d.Nodes {
+	byKey := make(map[Condition]conditionGroup)
+	for _, n := range d.inScope() {
 		for _, c := range n.Conditions {
-			at := c.At
-			c.At = 0
-			if !slices.ContainsFunc(nodes[c], func(m Node) bool { return m.ID == n.ID }) { // one name may stand for a host and backends
-				nodes[c] = append(nodes[c], n)
+			key := Condition{Kind: c.Kind, Name: c.Name, Limits: c.Limits, Reach: c.Reach}
+			g := byKey[key]
+			c.At = max(c.At, g.At)
+			c.Scope = wider(c.Scope, g.Scope)
+			// One name may stand for a host and backends.
+			if !slices.ContainsFunc(g.nodes, func(m Node) bool { return m.ID == n.ID }) {
+				g.nodes = append(g.nodes, n)
 			}
-			latest[c] = max(latest[c], at)
+			byKey[key] = conditionGroup{c, g.nodes}
 		}
 	}
 	counts := make(map[string]int)
-	for _, c := range slices.SortedFunc(maps.Keys(nodes), func(a, b Condition) int {
-		return cmp.Or(cmp.Compare(latest[b], latest[a]), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind))
+	for _, g := range slices.SortedFunc(maps.Values(byKey), func(a, b conditionGroup) int {
+		return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind))
 	}) {
-		if counts[c.Kind]++; counts[c.Kind] <= maxConditions {
-			d.reportCondition(c, nodes[c], max(d.Now.Sub(time.UnixMilli(latest[c])), 0).Round(time.Second))
+		if counts[g.Kind]++; counts[g.Kind] <= maxConditions {
+			d.reportCondition(g)
 		}
 	}
 	if counts["paused"] > maxConditions || counts["limited"] > maxConditions {
@@ -50,36 +63,54 @@ func (d *diagnosis) checkConditions() {
 	}
 }
 
-func (d *diagnosis) reportCondition(c Condition, nodes []Node, age time.Duration) {
-	run := func(command string) string { return d.command(command+" "+shellWord(c.Name), c, nodes) }
-	switch c.Kind {
+func wider(a, b fanout.Scope) fanout.Scope {
+	order := []fanout.Scope{fanout.Node, fanout.Region, fanout.Fleet}
+	return order[max(slices.Index(order, a), slices.Index(order, b), 0)]
+}
+
+func (d *diagnosis) reportCondition(g conditionGroup) {
+	scope, place := d.commandScope(g)
+	verb := map[string]string{"paused": "targets resume", "limited": "targets limit --clear"}[g.Kind]
+	verb = cmp.Or(verb, "job redrive --webhook-only --webhook "+g.Kind+" --receiver")
+	command := "aquifer " + verb + " " + shellWord(g.Name)
+	if scope == fanout.Fleet || scope == fanout.Region && g.Kind == "limited" { // the others default to the region
+		command += " --" + string(scope)
+	}
+	noticef := d.noticesWith(fleetwire.Notice{
+		Kind: g.Kind, Subject: g.Name, Nodes: idsOf(g.nodes), At: g.At, Limits: g.Limits,
+		Command: command, Scope: string(scope),
+	})
+	age := max(d.Now.Sub(time.UnixMilli(g.At)), 0).Round(time.Second)
+	run := "`" + command + "`" + place
+	switch g.Kind {
 	case "paused":
-		d.Noticef("%s was paused %v ago at %s. To resume it, run %s.", c.Name, age, ids(nodes), run("targets resume"))
+		noticef("%s was paused %v ago at %s. To resume it, run %s.", g.Name, age, ids(g.nodes), run)
 	case "limited":
-		d.Noticef("%s was limited %v ago at %s, to %s. To remove the override, run %s.",
-			c.Name, age, ids(nodes), c.Limits, run("targets limit --clear"))
+		noticef("%s was limited %v ago at %s, to %s. To remove the override, run %s.",
+			g.Name, age, ids(g.nodes), g.Limits, run)
 	default:
-		outcome := map[string]string{"rejected": "were rejected", "failed": "have failed"}[c.Kind]
-		d.Noticef("Webhooks to %s %s at %s, the latest %v ago. To send them again, run %s.",
-			c.Name, outcome, ids(nodes), age, run("job redrive --webhook-only --webhook "+c.Kind+" --receiver"))
+		outcome := map[string]string{"rejected": "were rejected", "failed": "have failed"}[g.Kind]
+		noticef("Webhooks to %s %s at %s, the latest %v ago. To send them again, run %s.",
+			g.Name, outcome, ids(g.nodes), age, run)
 	}
 }
 
-// command returns a command for Self, with the flag that makes it reach some nodes, or else says where to run it.
-func (d *diagnosis) command(text string, c Condition, nodes []Node) string {
-	elsewhere := slices.ContainsFunc(nodes, func(n Node) bool { return n.Region != d.Self.Region })
-	var place string
+// commandScope returns the scope with which a command at Self ends a condition, or else says where to run it.
+// That scope is at least the override's own, so that the command also covers the nodes that are away.
+func (d *diagnosis) commandScope(g conditionGroup) (_ fanout.Scope, place string) {
+	atOthers := slices.ContainsFunc(g.nodes, func(n Node) bool { return n.ID != d.Self.ID })
+	elsewhere := slices.ContainsFunc(g.nodes, func(n Node) bool { return n.Region != d.Self.Region })
 	switch {
-	case c.Reach == "node" && len(d.Nodes) > 1:
-		place = " with the --server of each of these nodes"
-	case c.Reach == "region" && elsewhere:
-		place = " with the --server of one of these nodes in each region"
+	case g.Reach == "node" && atOthers:
+		return "", " with the --server of each of these nodes"
+	case g.Reach == "region" && elsewhere:
+		return "", " with the --server of one of these nodes in each region"
 	case elsewhere:
-		text += " --fleet"
-	case c.Kind == "limited" && len(d.Nodes) > 1:
-		text += " --region"
+		return fanout.Fleet, ""
+	case atOthers || g.Kind != "limited":
+		return wider(g.Scope, fanout.Region), ""
 	}
-	return fmt.Sprintf("`aquifer %s`%s", text, place)
+	return g.Scope, ""
 }
 
 // shellWord quotes a name unless a shell reads it as it is. A client chooses the host of a webhook.

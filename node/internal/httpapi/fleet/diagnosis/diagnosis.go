@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
 
 // The states of regions and nodes.
@@ -33,12 +34,14 @@ const olderVersion = "v0.8.0 or earlier"
 type diagnosis struct {
 	Survey
 	fleetwire.Findings
-	misspelt map[string]bool // the listed names that stand for a region with another name
+	misspelt map[string]bool             // the listed names that stand for a region with another name
+	details  map[string]fleetwire.Notice // by their text
 }
 
 // Diagnose returns the health of a fleet.
 func Diagnose(s Survey) fleetwire.Health {
 	d := &diagnosis{Survey: s, Findings: fleetwire.Findings{Faults: []string{}, Notices: []string{}}, misspelt: make(map[string]bool)}
+	d.details = make(map[string]fleetwire.Notice)
 	names := d.regionNames()
 	for _, name := range names {
 		d.checkListing(name)
@@ -55,7 +58,33 @@ func Diagnose(s Survey) fleetwire.Health {
 	d.checkVersions()
 	d.compareRegions()
 	d.checkConditions()
-	return fleetwire.Health{SeenFrom: s.Self.ID, Findings: d.Findings, Regions: regions}
+	hosts := d.checkOutages()
+	health := fleetwire.Health{SeenFrom: s.Self.ID, Findings: d.Findings, Regions: regions, DownHosts: hosts}
+	for _, text := range d.Notices {
+		n := d.details[text]
+		n.Kind = cmp.Or(n.Kind, "other")
+		n.Text = text
+		health.NoticeDetails = append(health.NoticeDetails, n)
+	}
+	return health
+}
+
+// noticesWith returns a Noticef whose notices have the given fields.
+func (d *diagnosis) noticesWith(fields fleetwire.Notice) func(format string, args ...any) {
+	return func(format string, args ...any) {
+		d.Noticef(format, args...)
+		d.details[fmt.Sprintf(format, args...)] = fields
+	}
+}
+
+func (d *diagnosis) inScope() []Node {
+	switch d.Scope {
+	case fanout.Node:
+		return []Node{d.Self}
+	case fanout.Region:
+		return d.nodesOf(d.Self.Region)
+	}
+	return d.Nodes
 }
 
 // regionNames returns the regions that have a node, that a node lists, or that have left jobs behind.
@@ -141,12 +170,13 @@ func groups(nodes []Node, key func(Node) string) iter.Seq2[string, []Node] {
 }
 
 // ids names some nodes in a sentence.
-func ids(nodes []Node) string {
-	var names []string
+func ids(nodes []Node) string { return list(idsOf(nodes)) }
+
+func idsOf(nodes []Node) (names []string) {
 	for _, n := range nodes {
 		names = append(names, n.ID)
 	}
-	return list(names)
+	return names
 }
 
 // list joins names as in "a, b and c", and shortens a long list.

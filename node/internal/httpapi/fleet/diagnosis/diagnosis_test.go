@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
@@ -169,5 +171,45 @@ func TestNoticeHasACommandThatReachesItsNodes(t *testing.T) {
 		{"ord-1", Condition{Kind: "paused", Name: "localhost", Reach: "node"}, "resume localhost` with the --server of each .*"},
 	} {
 		newWorld().edit(c.nodes, func(n *Node) { n.Conditions = []Condition{c.condition} }).want(t, "notice: .*"+c.want)
+	}
+}
+
+func TestNoticeHasTheScopeOfItsOverride(t *testing.T) {
+	for _, c := range []struct {
+		condition Condition
+		want      string
+	}{
+		{Condition{Kind: "paused", Scope: fanout.Fleet}, "fleet: aquifer targets resume a --fleet"},
+		{Condition{Kind: "paused"}, "region: aquifer targets resume a"},
+		{Condition{Kind: "limited", Scope: fanout.Fleet}, "fleet: aquifer targets limit --clear a --fleet"},
+		{Condition{Kind: "limited", Scope: fanout.Region}, "region: aquifer targets limit --clear a --region"},
+		{Condition{Kind: "limited"}, "node: aquifer targets limit --clear a"},
+	} {
+		c.condition.Name = "a"
+		w := newWorld().edit("ord-2", func(n *Node) { n.Conditions = []Condition{c.condition} })
+		if got := w.diagnose(fanout.Fleet).NoticeDetails; len(got) != 1 || got[0].Scope+": "+got[0].Command != c.want {
+			t.Errorf("got %+v, want %s", got, c.want)
+		}
+	}
+}
+
+func TestEachNoticeHasItsFields(t *testing.T) {
+	w := newWorld().see("", "syd", redirect.Asleep).lose("iad-2", time.Hour, Absent{})
+	w.edit("ams", func(n *Node) { n.Drained = true }).edit("iad", func(n *Node) { n.Noticef("Valkey is nearly full.") })
+	w.edit("ord-1", func(n *Node) { n.Conditions = []Condition{{Kind: "paused", Name: "a", Scope: fanout.Fleet}} })
+	w.edit("ord-2", func(n *Node) { n.Conditions = []Condition{{Kind: "paused", Name: "a"}} }) // as v0.11.0 reports it
+	health := w.diagnose(fanout.Fleet)
+	var got []string
+	for i, n := range health.NoticeDetails {
+		if got = append(got, fmt.Sprint(n.Kind, " ", n.Subject, n.Nodes, n.Command)); n.Text != health.Notices[i] {
+			t.Errorf("%+v stands for %q", n, health.Notices[i])
+		}
+	}
+	want := []string{
+		"region ams[]aquifer regions resume ams", "node iad-2[]aquifer cluster forget iad-2", "region syd[]",
+		"other []", "paused a[ord-1 ord-2]aquifer targets resume a --fleet",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -77,7 +77,6 @@ func (d *diagnosis) checkNodes() {
 		for _, text := range n.Notices {
 			d.Noticef("%s", text)
 		}
-		d.Outages = append(d.Outages, n.Outages...)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/didyoumean"
+	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
@@ -89,14 +90,17 @@ func (d *diagnosis) checkRegion(region string) string {
 	for _, a := range absent {
 		d.checkAbsent(a)
 	}
+	fields := fleetwire.Notice{Kind: "region", Subject: region}
 	if len(absent) == 0 && region != d.Self.Region { // a node need not reach its own region's load balancer
 		for _, f := range failures {
-			d.Noticef("%s gets no report from %s in region %s (%s). If no node belongs there, remove the address.", d.Self.ID, f.URL, region, f.Error)
+			d.noticesWith(fields)("%s gets no report from %s in region %s (%s). "+
+				"If no node belongs there, remove the address.", d.Self.ID, f.URL, region, f.Error)
 		}
 	}
 	d.checkCluster(nodes)
 	if slices.ContainsFunc(nodes, func(n Node) bool { return n.Drained }) {
-		d.Noticef("Region %s is drained, and takes no work. `aquifer regions resume %[1]s` undoes that.", region)
+		fields.Command = "aquifer regions resume " + region
+		d.noticesWith(fields)("Region %s is drained, and takes no work. `%s` undoes that.", region, fields.Command)
 		return drained
 	}
 	if slices.ContainsFunc(nodes, func(n Node) bool { return n.state() == live }) {
@@ -119,6 +123,7 @@ func (d *diagnosis) checkSilentRegion(region string, failures []Failure) string 
 	rejected := filter(failures, func(f Failure) bool { return f.Rejected })
 	reachedByOthers := seen != redirect.Live && len(d.seeing(region, redirect.Live)) > 0
 	jobs := describeJobs(absent, "--region "+region)
+	noticef := d.noticesWith(fleetwire.Notice{Kind: "region", Subject: region})
 	switch {
 	case d.runs(region): // checkListing has reported it
 	case len(rejected) > 0:
@@ -127,7 +132,7 @@ func (d *diagnosis) checkSilentRegion(region string, failures []Failure) string 
 		d.Faultf("Region %s was stopped before its work was done. %s To retire it, run `aquifer regions drain %[1]s --wait` while it runs.", region, jobs)
 		return asleep
 	case last.Leaving:
-		d.Noticef("Region %s was stopped, and left no jobs.", region)
+		noticef("Region %s was stopped, and left no jobs.", region)
 		return asleep
 	case seen == redirect.Live && len(absent) == 0:
 		d.Faultf("Region %s passes its readiness check, but gives no report. Check its version, and any proxy in front of it.", region)
@@ -136,7 +141,8 @@ func (d *diagnosis) checkSilentRegion(region string, failures []Failure) string 
 	case reachedByOthers && len(absent) == 0:
 		d.Faultf("Region %s runs, but %s has no address for it. Check %s there.", region, d.Self.ID, d.Self.Setting)
 	case len(absent)+len(failures)+len(d.seeing(region, redirect.Down)) == 0:
-		d.Noticef("Region %s is asleep: it has no running node. If it should have one, check its spelling in %s.", region, d.Self.Setting)
+		noticef("Region %s is asleep: it has no running node. If it should have one, check its spelling in %s.",
+			region, d.Self.Setting)
 		return asleep
 	case d.isolated():
 		d.Faultf("Region %s reaches no other region, so it is probably cut off. Check its network, and run `aquifer fleet` in another region "+

@@ -5,6 +5,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
@@ -12,6 +13,8 @@ import (
 type Survey struct {
 	Now  time.Time
 	Self Node
+	// Scope selects the nodes whose outages and conditions count. The default is all.
+	Scope fanout.Scope
 	// Nodes holds the nodes that have responded, including Self, and Absent the other known ones. Both are ordered by ID.
 	Nodes  []Node
 	Absent []Absent
@@ -31,6 +34,8 @@ type Checks struct {
 	// StoreFull means that its store has reached its size limit.
 	StoreFull  bool        `json:"store_full,omitzero"`
 	Conditions []Condition `json:"conditions,omitempty"`
+	// DownHosts has the data of Outages, with an element for each target and each receiver.
+	DownHosts []fleetwire.DownHost `json:"down_hosts,omitempty"`
 	// Valkey maps the address of each Valkey that the node uses to its error, or to "".
 	Valkey map[string]string `json:"valkey"`
 	// CutOff lists the addresses to which only its peers can connect.

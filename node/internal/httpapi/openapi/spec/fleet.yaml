@@ -20,12 +20,18 @@ paths:
       tags: [node]
       summary: Get what is wrong in any region or node
       description: The node asks the other nodes, and responds within 4 seconds. It needs neither regions nor a cluster.
+      parameters:
+        - name: scope
+          in: query
+          description: The nodes whose outages, overrides and undelivered webhooks count. All else always covers the fleet.
+          schema: {type: string, enum: [node, region, fleet, cluster], default: fleet}
       responses:
         "200":
           description: The findings and the nodes, with or without faults.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/FleetHealth"}
+        "400": {$ref: "#/components/responses/Invalid"}
         default: {$ref: "#/components/responses/Error"}
 components:
   schemas:
@@ -36,8 +42,38 @@ components:
         seen_from: {type: string, description: The ID of the node that responds.}
         faults: {type: array, items: {type: string}, description: What is wrong and what to do. The wording may change.}
         notices: {type: array, items: {type: string}, description: States that may be intended.}
-        outages: {type: array, items: {type: string}, description: The targets and receivers that are down while work waits for them.}
+        outages: {type: array, items: {type: string}, description: The first ten of `down_hosts` as sentences.}
+        down_hosts:
+          type: array
+          items: {$ref: "#/components/schemas/DownHost"}
+          description: The targets and receivers for which work waits, the one with the most first. Each host appears once.
+        notice_details: {type: array, items: {$ref: "#/components/schemas/Notice"}, description: One for each of `notices`.}
         regions: {type: array, items: {$ref: "#/components/schemas/FleetHealthRegion"}}
+    DownHost:
+      type: object
+      required: [host, target, jobs, webhooks, since, until, nodes]
+      properties:
+        host: {type: string, description: As filters and overrides name it.}
+        target: {type: string, description: "`scheme://host[:port]`, or `pool:ID`."}
+        jobs: {type: integer, description: The jobs that wait at all of `nodes`.}
+        webhooks: {type: integer, description: The webhooks that wait there. A pause does not stop them.}
+        partial: {type: boolean, description: "Only a path is down, and the rest of the host works."}
+        since: {type: integer, format: int64, description: "When the first node found it down, in Unix ms."}
+        until: {type: integer, format: int64, description: When the first work begins to fail.}
+        error: {type: string, description: The last error at the node with the most waiting work.}
+        nodes: {type: array, items: {type: string}}
+    Notice:
+      type: object
+      required: [kind, text]
+      properties:
+        kind: {type: string, description: "`paused`, `limited`, `rejected`, `failed`, `region`, `node` or `other`."}
+        subject: {type: string, description: "A host, a backend, a receiver, a region or a node."}
+        nodes: {type: array, items: {type: string}, description: The nodes that have the override or the undelivered webhooks.}
+        at: {type: integer, format: int64, description: "When the latest of those began, in Unix ms."}
+        limits: {type: string, description: "The limits of an override, such as `rps 5`."}
+        command: {type: string, description: The command that ends the state.}
+        scope: {type: string, description: "The command's scope: `node`, `region` or `fleet`. Absent if it has none, or must go to other nodes."}
+        text: {type: string}
     FleetHealthRegion:
       type: object
       required: [name, state, nodes]

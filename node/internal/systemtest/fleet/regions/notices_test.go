@@ -57,3 +57,16 @@ func TestFleetReportsRejectedWebhooksUntilAllAreRedelivered(t *testing.T) {
 		w.wantNotices()
 	})
 }
+
+func TestNoticesKeepTheScopeOfTheFleetWhileOtherRegionsAreAway(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		w.setPaused(w.ord[0], client.ScopeFleet, true)
+		w.limit(w.ord[0], client.ScopeFleet, 5)
+		w.ams[0].Kill(nodetest.ProcessDeath)
+		w.iad[0].Kill(nodetest.ProcessDeath)
+		health, err := w.ord[0].Client().FleetHealth(t.Context())
+		if got := strings.Join(health.Notices, "\n"); err != nil || strings.Count(got, "api.test --fleet`") != 2 {
+			t.Errorf("got %s, %v", got, err)
+		}
+	})
+}
