@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -90,6 +91,13 @@ func (w *limitWiring) addBackendPauses(ctx context.Context) error {
 	others := w.peers.fanout
 	others.Census = senders{others.Census, w.peers}
 	cfg.NodeID, cfg.Fanout = w.cfg.memberID(), &others
+	cfg.MayReturnWithWork = w.peers.census.MayReturnWithWork
+	cfg.TakenOver = func(name string) bool {
+		if region, ok := strings.CutPrefix(name, "region "); ok {
+			return w.peers.fanout.Census.Retired(region)
+		}
+		return w.peers.census.Cleared(name)
+	}
 	if w.peers.cluster != nil {
 		cfg.Peers, cfg.Refuses = w.peers.cluster, w.peers.census.Refuses
 		cfg.Unlisted = func() bool { return w.storage.replicator != nil && len(w.storage.replicator.Strangers()) > 0 }

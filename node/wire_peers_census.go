@@ -76,7 +76,9 @@ func (a absentees) Lost(results bool) (regions []string, err error) {
 }
 
 func (a absentees) Retired(region string) bool {
-	return a.w.regionMoves.Retired(region) && len(a.w.regions.Responding()[region]) == 0
+	// A takeover may have covered only some nodes, or have left jobs without a copy.
+	takenOver := a.w.regionMoves.TakenOver(region) && !slices.Contains(a.w.census.RegionsWith(census.Jobs), region)
+	return (takenOver || a.w.regionMoves.Retired(region)) && len(a.w.regions.Responding()[region]) == 0
 }
 
 // addCensus registers the exchange of the table, and this node's reports.
@@ -169,6 +171,7 @@ func (w *peerWiring) configureCensus(c *api.Config) {
 		moved, err := r.TakeOver(ctx, node)
 		if err == nil {
 			t.Record(census.Dead, t.Region, node)
+			t.AwaitTakeover(ctx, node) // so that the operator's next command does not miss the node
 			t.Flush(ctx)
 		}
 		return moved, err

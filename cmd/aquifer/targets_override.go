@@ -60,7 +60,7 @@ func (c *limitCommand) Run(p *process, remote *client.Client) error {
 		warnIfUnused(p, remote, c.scope(client.ScopeRegion), host, "; aquifer targets lists the hosts")
 	}
 	reportLeftOut(p, list)
-	if err := c.print(p.stdout, list.Targets); err != nil {
+	if err := c.print(p.stdout, c.summed(p, remote, c.scope(client.ScopeNode), host, list.Targets)); err != nil {
 		return err
 	}
 	if list.Scope != scope && !c.Node {

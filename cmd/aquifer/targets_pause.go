@@ -58,6 +58,9 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ clien
 	if list.PendingWebhooks > 0 {
 		fmt.Fprintf(p.stderr, "resumed %s to %s\n", plural(list.PendingWebhooks, "webhook"), printable(name))
 	}
+	if !list.OnlyThisNode && (isHost || len(shown.Targets) > 0) {
+		shown.Targets = f.summed(p, remote, f.scope(client.ScopeRegion), name, shown.Targets)
+	}
 	if list.OnlyThisNode && !f.Node {
 		fmt.Fprintf(p.stderr, "aquifer: warning: %s is another server at each node, so its pause covers only this one\n", printable(name))
 		list.OnlyThisNode, list.LeftOut = false, nil // no flag includes the others
@@ -91,8 +94,9 @@ func checkConfirmed(list client.TargetList) error {
 	if len(list.MissingNodes) == 0 {
 		return nil
 	}
-	return fmt.Errorf("not confirmed by %s; the other nodes have the change, so repeat the command once all are back or upgraded\n"+
-		"If a node is gone for good: aquifer cluster forget NODE", printable(strings.Join(list.MissingNodes, ", ")))
+	return fmt.Errorf("not confirmed by %s, whose jobs may not follow the change; the other nodes have it\n"+
+		"Repeat the command once all are back or upgraded. To move a node's jobs: aquifer cluster takeover NODE\n"+
+		"If its disk is gone: aquifer cluster forget NODE", printable(strings.Join(list.MissingNodes, ", ")))
 }
 
 // reportFleetChange names the other regions that a change with --fleet has affected. It returns an error if one may have missed it.
@@ -109,7 +113,8 @@ func reportFleetChange(p *process, list client.TargetList) error {
 		}
 	}
 	if silent := regionsIn("unknown", list, list); silent != "" {
-		return fmt.Errorf("not confirmed by every node of %s; the other regions have the change; repeat the command once they are back or upgraded", silent)
+		return errors.Join(fmt.Errorf("not confirmed by every node of %s; the other regions have the change; "+
+			"repeat the command once they are back or upgraded", silent), checkConfirmed(list))
 	}
 	return nil
 }
@@ -262,7 +267,7 @@ func (*pauseCommand) examples() string {
 Requests in flight finish. New work goes to other backends or waits, and its deadlines still apply.
 A route's name wins over a backend's. A pause covers the region's cluster, and that of a loopback host
 only the node at --server. It survives restarts. With tokens, it needs an admin token.
-The exit code is 1 if a node that may be running has not confirmed the pause of a host.
+The exit code is 1 if a node that may run or hold jobs has not confirmed the pause of a host.
 A backend's HOST[:PORT] also pauses that host for jobs, so resume it by the same address.
 If another region sends to the same address, --wait fails without --fleet or --local.
 `

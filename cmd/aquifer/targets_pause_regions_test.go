@@ -122,3 +122,53 @@ func TestPauseWithoutLocalWorkLooksAtThePeers(t *testing.T) {
 		}
 	}
 }
+
+func TestOverrideShowsTheBacklogOfItsScope(t *testing.T) {
+	h := func(w http.ResponseWriter, r *http.Request) {
+		scope := r.FormValue("scope")
+		report := client.TargetReport{Coverage: client.Coverage{Scope: scope}}
+		report.Targets = []client.Target{{Target: "https://api.test", Host: "api.test", Backlog: 15}}
+		if r.Method == http.MethodGet && scope != client.ScopeNode {
+			report.Targets[0].Backlog = map[string]int{client.ScopeRegion: 80, client.ScopeFleet: 350}[scope]
+			report.Targets = append(report.Targets, client.Target{Target: "https://other.test", Host: "other.test"})
+		}
+		httpjson.Write(w, http.StatusOK, report)
+	}
+	for command, want := range map[string]string{
+		"pause --fleet": " 350 ", "resume": " 80 ", "pause --node": " 15 ",
+		"limit --rps 1 --fleet": " 350 ", "limit --rps 1 --region": " 80 ", "limit --rps 1": " 15 ",
+	} {
+		got := against(t, h, "", strings.Fields("targets "+command+" api.test")...)
+		if got.code != exitDone || !strings.Contains(got.stdout, want) || strings.Contains(got.stdout, "other.test") {
+			t.Errorf("%s: got %+v, want a backlog of%s", command, got, want)
+		}
+	}
+}
+
+func TestPauseOfTheFleetNamesTheNodesThatHaveNotConfirmedIt(t *testing.T) {
+	const host = `"pool_id": "api.test", "name": "all calls"`
+	h := answer(200, `{"targets": [], "scope": "fleet", "backends": [{`+host+`}], "missing_nodes": ["ams-2"],
+		"other_regions": [{"region": "ams", "state": "unknown", `+host+`}]}`)
+	got := against(t, h, "", "targets", "pause", "api.test", "--fleet")
+	if got.code != exitFailed || !strings.Contains(got.stderr, "ams-2") || !strings.Contains(got.stderr, "takeover") {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestTargetHasTheStateThatTheConsoleShows(t *testing.T) {
+	for source, want := range map[string]string{
+		"target_down": "down", "pool_empty": "no members", "paused": "paused", "configured": "running",
+	} {
+		if got := formatState(client.Target{State: "running", RPS: client.Limit{Source: source}}); got != want {
+			t.Errorf("%s: got %q, want %q", source, got, want)
+		}
+	}
+}
+
+func TestHeadlineCountsTheHostsThatAreDown(t *testing.T) {
+	h := answer(200, `{"seen_from": "a", "faults": [], "notices": [], "regions": [], "down_hosts": [{}, {}]}`)
+	got := against(t, h, "", "fleet")
+	if got.code != exitDone || !strings.HasPrefix(got.stdout, "0 faults and 2 hosts down, as seen from a") {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -70,12 +70,37 @@ func warnIfHostRuns(p *process, remote *client.Client, scope, name string) {
 	}
 }
 
+// hostOf returns the host that a name stands for, which may be a URL.
+func hostOf(name string) string {
+	if target := job.TargetOf(name); target != "" {
+		return job.Lane{Target: target}.Host()
+	}
+	return job.HostOf(name)
+}
+
+// summed returns the rows of a host for all nodes of a scope. own are those in the response to a change, which
+// describe only one node. JSON keeps that meaning.
+func (f targetFlags) summed(p *process, remote *client.Client, scope, name string, own []client.Target) []client.Target {
+	if f.JSON || scope == client.ScopeNode {
+		return own
+	}
+	report, err := remote.TargetsIn(context.Background(), scope)
+	if err != nil || report.Scope == "" {
+		fmt.Fprintln(p.stderr, "aquifer: warning: the table covers only this node")
+		return own
+	}
+	if len(report.MissingNodes) > 0 {
+		fmt.Fprintln(p.stderr, "aquifer: warning: the table lacks", printable(strings.Join(report.MissingNodes, ", ")))
+	}
+	if name = hostOf(name); len(own) > 0 {
+		name = own[0].Host
+	}
+	return slices.DeleteFunc(report.Targets, func(t client.Target) bool { return t.Host != name })
+}
+
 // warnIfUnused warns if no node of a scope has had work for a host. A node accepts any host, so a misspelling would go unnoticed.
 func warnIfUnused(p *process, remote *client.Client, scope, name, advice string) {
-	host := job.HostOf(name)
-	if target := job.TargetOf(name); target != "" {
-		host = job.Lane{Target: target}.Host()
-	}
+	host := hostOf(name)
 	list, _ := remote.TargetsIn(context.Background(), scope) // without a list, the warning only lacks its hint
 	var used, otherPorts []string
 	for _, t := range list.Targets {

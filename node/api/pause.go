@@ -43,6 +43,9 @@ func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool)
 	if list.Status, err = h.applyPause(r.Context(), q); err != nil {
 		return h.fail(w, r, err)
 	}
+	list.OtherRegions = slices.DeleteFunc(list.OtherRegions, func(v pauses.RegionView) bool {
+		return !paused && v.State == "unknown" && h.Peers.Census.Retired(v.Region) // no job waits there
+	})
 	if q.host != "" {
 		list.Targets = append(list.Targets, h.Targets.Target(q.host)...)
 		if list.Backends == nil {

@@ -98,7 +98,7 @@ type TargetList struct {
 	Backends []BackendState `json:"backends,omitzero"`
 	// MissingNodes have not confirmed a change, or the state of Backends.
 	MissingNodes []string `json:"missing_nodes,omitzero"`
-	// StoppedNodes have not got a change, because they do not run. They ask the running members for it when they start.
+	// StoppedNodes have not got a change, but neither run nor hold jobs. They ask for it when they start.
 	StoppedNodes []string `json:"stopped_nodes,omitzero"`
 	// OtherRegions lists the regions that have a backend at the server of one of Backends, or have not responded.
 	OtherRegions []RegionBackend `json:"other_regions,omitzero"`

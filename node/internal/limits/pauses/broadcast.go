@@ -46,7 +46,8 @@ func (s *Service) broadcast(ctx context.Context, scope fanout.Scope, request bro
 		Scope: scope, Timeout: exchangeTimeout, Member: send(s.cfg.Peers, false), Region: send(s.cfg.Regions, true),
 		Self: func(ctx context.Context) (broadcast, error) { return s.applyBroadcast(ctx, request) },
 	})
-	response.Missing, response.Stopped = s.splitStopped(ctx, fanout.Names(result.Missing))
+	lifts := request.Limits == nil || request.Limits.Empty()
+	response.Missing, response.Stopped = s.splitStopped(ctx, fanout.Names(result.Missing), lifts)
 	for _, r := range result.All() {
 		response.Missing, response.Stopped = append(response.Missing, r.Missing...), append(response.Stopped, r.Stopped...)
 		response.Latest = max(response.Latest, r.Latest)

@@ -87,8 +87,11 @@ func (s *Service) SetHost(ctx context.Context, host string, sel Selection, pause
 		}
 		s.refreshRegions(ctx)
 		status := s.Status(sel)
-		if status.MissingNodes, status.StoppedNodes = s.absentees(ctx); fleet {
+		if status.MissingNodes, status.StoppedNodes = s.absentees(ctx, !paused); fleet {
 			status.OtherRegions = hostViews(request.Hosts, responses, regions)
+			for _, region := range regions {
+				status.MissingNodes = append(status.MissingNodes, responses[region].Missing...)
+			}
 		} else if paused {
 			unaware := slices.DeleteFunc(regions, func(r string) bool { return responses[r].Records != nil || !s.cfg.MayTakeOver(r) })
 			status.OtherRegions = MergeViews(hostViews([]string{host}, nil, unaware), status.OtherRegions)
@@ -177,8 +180,11 @@ func (s *Service) serveHosts(ctx context.Context, request regionMessage) (respon
 		err = s.save(ctx, exchangeTimeout)
 	}
 	response = regionMessage{Records: s.current().forRegions(s.cfg.Region), Views: make(map[string]View)}
+	if len(request.Hosts) > 0 {
+		response.Missing, _ = s.absentees(ctx, request.Paused != nil && !*request.Paused)
+	}
 	for _, host := range request.Hosts {
-		if status := s.Status(s.SelectRoute(host)); len(status.Backends) > 0 && len(s.unconfirmed(ctx)) == 0 {
+		if status := s.Status(s.SelectRoute(host)); len(status.Backends) > 0 && len(response.Missing) == 0 {
 			response.Views[routeKey(host)] = s.sumViews([]Backend{s.routeTo(host)})
 		}
 	}

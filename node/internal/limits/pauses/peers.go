@@ -98,22 +98,18 @@ func (s *Service) exchange(ctx context.Context) (asked bool) {
 	return len(s.cfg.Peers.PeerIDs()) > 0
 }
 
-// unconfirmed returns the present and former members that may send without the records of the latest exchange.
-func (s *Service) unconfirmed(ctx context.Context) []string {
-	mayRun, _ := s.absentees(ctx)
-	return mayRun
-}
-
 // absentees returns the present and former members that have missed the latest exchange.
-func (s *Service) absentees(ctx context.Context) (mayRun, stopped []string) {
+func (s *Service) absentees(ctx context.Context, lifts bool) (missing, stopped []string) {
 	s.mu.Lock()
 	absent := s.absent
 	s.mu.Unlock()
-	return s.splitStopped(ctx, absent)
+	return s.splitStopped(ctx, absent, lifts)
 }
 
-// splitStopped finds the members that do not run. Such a node asks for the records before it sends again.
-func (s *Service) splitStopped(ctx context.Context, names []string) (mayRun, stopped []string) {
+// splitStopped finds the members that neither run nor hold jobs. One with jobs stays missing: it asks for the records
+// when it starts, but runs those jobs if no peer responds. A node or a region that was taken over may only be cut off
+// and still send, so it is missing too, unless the change only lifts a pause or a limit.
+func (s *Service) splitStopped(ctx context.Context, names []string, lifts bool) (missing, stopped []string) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	refuses := make([]bool, len(names))
@@ -123,13 +119,13 @@ func (s *Service) splitStopped(ctx context.Context, names []string) (mayRun, sto
 	}
 	probing.Wait()
 	for i, name := range names {
-		if refuses[i] {
+		if refuses[i] && !s.cfg.MayReturnWithWork(name) {
 			stopped = append(stopped, name)
-		} else {
-			mayRun = append(mayRun, name)
+		} else if !lifts || !s.cfg.TakenOver(name) {
+			missing = append(missing, name)
 		}
 	}
-	return mayRun, stopped
+	return missing, stopped
 }
 
 // ServeHTTP responds to a peer's exchange.

@@ -38,6 +38,10 @@ type Config struct {
 	Unlisted func() bool
 	// Refuses reports whether a member's port refuses connections, so that it does not run. It is nil without a cluster.
 	Refuses func(ctx context.Context, id string) bool
+	// MayReturnWithWork reports whether such a member may still hold jobs.
+	MayReturnWithWork func(id string) bool
+	// TakenOver reports whether a member or a region, in the form of fanout.Missing.String, has no jobs left.
+	TakenOver func(name string) bool
 
 	// Regions is nil without regions. RouteHosts returns the hosts of the routes that have no pool.
 	Regions    Regions
@@ -190,7 +194,7 @@ type Status struct {
 	Backends []View `json:"backends,omitempty"`
 	// MissingNodes did not respond to the latest exchange, so they may still send requests.
 	MissingNodes []string `json:"missing_nodes,omitempty"`
-	// StoppedNodes have not got a change, because they do not run. They ask the running members for it when they start.
+	// StoppedNodes have not got a change, but neither run nor hold jobs. They ask for it when they start.
 	StoppedNodes []string `json:"stopped_nodes,omitempty"`
 	// OtherRegions lists the regions that have a backend at the server of a paused one, or have not responded.
 	OtherRegions []RegionView `json:"other_regions,omitempty"`

@@ -17,6 +17,8 @@ const (
 	probeTimeout = 2 * time.Second
 	// inboxDelay is how long the members take to notice the copies that a takeover has given them.
 	inboxDelay = 1500 * time.Millisecond
+	// takeoverWait covers a renewal of the lease, a tick, inboxDelay and probeTimeout.
+	takeoverWait = 6 * time.Second
 )
 
 // Find returns the entry of another node. It prefers one of this region, and assumes that region if there is none.

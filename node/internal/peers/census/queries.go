@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -44,6 +45,26 @@ func (t *Table) RegionsWith(data Data) (regions []string) {
 func (t *Table) Cleared(id string) bool {
 	e := t.member(id)
 	return e.Has(TakenOver|Released) && !e.MayHold(Jobs)
+}
+
+// MayReturnWithWork reports whether a member that does not run may have unfinished work. The last report of a crashed
+// one is no proof, but counts if it showed no jobs and another member has replaced it.
+func (t *Table) MayReturnWithWork(id string) bool {
+	e := t.member(id)
+	startedSince := func(other Entry) bool { return other.StartedAt > e.version() }
+	replaced := e.LeftAt != 0 && slices.ContainsFunc(append(t.members(), t.Self()), startedSince)
+	return e.MayHold(Work) && (e.Jobs > 0 || e.At == 0 || !replaced)
+}
+
+// AwaitTakeover waits until the table has a member's finished takeover, but only for takeoverWait.
+func (t *Table) AwaitTakeover(ctx context.Context, id string) {
+	ctx, cancel := context.WithTimeout(ctx, takeoverWait)
+	defer cancel()
+	for range ctxtime.Rounds(ctx, tick/5) {
+		if t.member(id).Has(TakenOver | Released) {
+			return
+		}
+	}
 }
 
 // ClearedBefore returns that field of a member's entry.

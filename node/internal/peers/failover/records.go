@@ -166,6 +166,9 @@ func (rs *Records) Successor(region string) (to string) {
 // Retired implements redirect.Config.Retired.
 func (rs *Records) Retired(region string) bool { return rs.of(region).retired() }
 
+// TakenOver reports whether a takeover of a region's jobs has finished, and the region has not returned since.
+func (rs *Records) TakenOver(region string) bool { return rs.of(region).Taken && rs.of(region).Done }
+
 // MovedWithin reports whether any region's work is moving, or may have moved within d.
 func (rs *Records) MovedWithin(d time.Duration) bool {
 	for _, r := range rs.all() {

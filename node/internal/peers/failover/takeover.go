@@ -149,6 +149,7 @@ func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence 
 		for _, node := range nodes {
 			s.Census.Record(census.TakenOver, t.region, node.ID)
 		}
+		s.Census.Flush(ctx)
 	}
 	return nil
 }

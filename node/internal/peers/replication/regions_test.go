@@ -3,6 +3,7 @@ package replication_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -234,4 +235,41 @@ func TestTakeoverLeavesTheJobsThatTheirRegionHasPaused(t *testing.T) {
 	f.must(f.iad.SetPausedInFleet(t.Context(), "192.0.2.1", "", false))
 	f.takeOver(false)
 	f.iad.awaitJob(id, job.Completed, job.WebhookNone)
+}
+
+func TestRegionIsNotMissingAfterItsTakeover(t *testing.T) {
+	f := newFleet(t, []string{"ams", "iad"})
+	f.ams.submit(f.publicJob("job"), "replicated")
+	f.ams.die()
+	isMissing := func(paused bool) bool {
+		list, err := f.iad.SetPausedInFleet(t.Context(), "192.0.2.1", "", paused)
+		f.must(nil, err)
+		return len(list.OtherRegions) > 0
+	}
+	if f.iad.cancelAll(client.ScopeFleet) == nil || !isMissing(false) {
+		t.Error("ams is not missing before its takeover")
+	}
+	f.takeOver(false)
+	if err := f.iad.cancelAll(client.ScopeFleet); err != nil {
+		t.Error(err)
+	}
+	if isMissing(false) || !isMissing(true) { // it may only be cut off, and go on sending
+		t.Error("only a pause must need the confirmation of ams")
+	}
+	list, err := f.iad.LimitTargetIn(t.Context(), client.ScopeFleet, "192.0.2.1", client.TargetLimits{})
+	if err != nil || len(list.MissingNodes) > 0 {
+		t.Errorf("the removal of a limit lacks %v: %v", list.MissingNodes, err)
+	}
+}
+
+func TestRegionWithAJobWithoutACopyIsMissingAfterItsTakeover(t *testing.T) {
+	f := newFleet(t, []string{"ams", "iad"})
+	f.ams.submit(f.publicJob("copied"), "replicated")
+	f.ams.cable.cut()
+	f.ams.submit(f.publicJob("uncopied"), "flush")
+	time.Sleep(2 * time.Second) // lets the timer of the nodes' reports run out
+	f.ams.die()
+	if move := f.takeOver(false); move.Uncopied == 0 || f.iad.cancelAll(client.ScopeFleet) == nil {
+		t.Errorf("ams is not missing after %+v", move)
+	}
 }

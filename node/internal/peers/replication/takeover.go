@@ -127,7 +127,10 @@ func (r *Replicator) TakeOver(ctx context.Context, node string) (moved int, err 
 	if r.vouch(ctx, node) {
 		return 0, isRunning(node)
 	}
-	moved, err = r.takeOver(ctx, node, renewedAt, 0)
+	if moved, err = r.takeOver(ctx, node, renewedAt, 0); err == nil {
+		// Valkey forgets a node only if it has no copy left. The next automatic takeover may be a minute away.
+		_, err = r.count(ctx, r.scripts.revoke, node, strconv.FormatInt(renewedAt, 10), "0")
+	}
 	if err != nil && !fault.Is(err, fault.Conflict) {
 		err = fault.Wrap(fault.Unavailable, err, "the takeover did not finish")
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -211,5 +212,33 @@ func TestHandoffPassesOnTheCopies(t *testing.T) {
 			w.awaitWebhooks(len(ids))
 			w.checkSentOnce(len(ids))
 		})
+	}
+}
+
+// cancelAll cancels the jobs of a scope, and returns the first error.
+func (m *member) cancelAll(scope string) error {
+	for _, err := range m.CancelMatching(m.w.t.Context(), client.Query{Scope: scope, All: true}) {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestNodeIsNotMissingRightAfterItsTakeover(t *testing.T) {
+	w := newWorld(t)
+	nodes := w.startCluster([]string{"a", "b"}, nil)
+	a, b := nodes["a"], nodes["b"]
+	a.pause()
+	a.submitOwned(3)
+	a.die()
+	if b.cancelAll(client.ScopeRegion) == nil {
+		t.Error("the cancellation has succeeded before the takeover")
+	}
+	if _, err := b.TakeOver(t.Context(), "a"); err != nil {
+		t.Fatal(err)
+	}
+	if err := b.cancelAll(client.ScopeRegion); err != nil {
+		t.Error(err)
 	}
 }

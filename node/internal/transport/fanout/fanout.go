@@ -87,7 +87,7 @@ type Result[R any] struct {
 	Members, Regions map[string]R
 	// Missing lists the members and regions in the scope that have not served the request, ordered by String.
 	Missing []Missing
-	// Retired has the sorted names of the drained regions that have not responded. They have no jobs, so they are not missing.
+	// Retired has the sorted names of the silent regions that were drained or taken over. They are not missing.
 	Retired []string
 }
 

@@ -40,7 +40,7 @@ func TestPauseCoversARegionAndAMemberThatHasMissedIt(t *testing.T) {
 		ids := w.submitSome(w.ams[0], delayed)
 		time.Sleep(time.Second)
 		w.ams[1].Kill(nodetest.ProcessDeath)
-		w.setPaused(w.ams[0], client.ScopeRegion, true) // its port refuses connections
+		w.setPaused(w.ams[0], client.ScopeRegion, true, "ams-2")
 		time.Sleep(time.Minute)
 		w.separate(w.ams[:1], w.ams[1:], 50*time.Millisecond)
 		w.ams[1].Start()
@@ -140,9 +140,27 @@ func TestNodeThatRestartsDoesNotWaitForAPeerThatIsGone(t *testing.T) {
 	})
 }
 
-func TestPauseAndLimitNameAStoppedMember(t *testing.T) {
+// Such a member runs its jobs if it starts while it cannot reach its peers.
+func TestStoppedMemberWithJobsHasNotConfirmedAPauseOrALimit(t *testing.T) {
 	run(t, 2, func(t *testing.T, w *world) {
+		w.submitSome(w.ams[0], delayed)
 		w.ams[1].Kill(nodetest.ProcessDeath)
+		w.setPaused(w.ams[0], client.ScopeRegion, true, "ams-2")
+		w.setPaused(w.iad[0], client.ScopeFleet, true, "ams-2", "ams")
+		w.limit(w.iad[0], client.ScopeFleet, 1, "ams-2")
+		if _, err := w.ams[0].Client().ForgetNode(t.Context(), "ams-2"); err != nil {
+			t.Fatal(err)
+		}
+		w.setPaused(w.iad[0], client.ScopeFleet, true)
+		w.limit(w.iad[0], client.ScopeFleet, 1)
+		w.setPaused(w.iad[0], client.ScopeFleet, false)
+		time.Sleep(time.Minute) // the jobs of ams-1 finish
+	})
+}
+
+func TestPauseAndLimitNameAMemberThatHasStoppedWithoutJobs(t *testing.T) {
+	run(t, 2, func(t *testing.T, w *world) {
+		w.ams[1].Stop()
 		pause, err := w.ams[0].Client().SetPausedIn(t.Context(), client.ScopeRegion, "api.test", "", true)
 		limit := w.limit(w.iad[0], client.ScopeFleet, 1)
 		if got := fmt.Sprint(pause.MissingNodes, pause.StoppedNodes, limit.StoppedNodes); err != nil || got != "[] [ams-2] [ams-2]" {

@@ -162,3 +162,20 @@ func TestAbsentMemberThatHasStoppedCountsOnlyForItsUncopiedResults(t *testing.T)
 		})
 	}
 }
+
+func TestCrashedMemberFailsAPauseUnlessItWasIdleAndIsReplaced(t *testing.T) {
+	for jobs, want := range []string{`"stopped_nodes":["a"]`, `"missing_nodes":["a"]`} {
+		run(t, "gossip", func(_ *testing.T, w *world) {
+			const pause = "POST /targets/other.test/pause?scope=region"
+			for range jobs {
+				w.submit(w.a, "k", "", time.Hour)
+			}
+			time.Sleep(2 * time.Second)
+			w.a.Kill(nodetest.ProcessDeath)
+			time.Sleep(time.Minute)
+			w.wantResponse(w.b, pause, 200, `"missing_nodes":["a"]`)
+			w.start(w.member("c"))
+			w.wantResponse(w.b, pause, 200, want)
+		})
+	}
+}
