@@ -105,13 +105,18 @@ func (w *peerWiring) addCluster(ctx context.Context) error {
 
 func (w *peerWiring) addMembership() {
 	w.register(feature{
-		Name:         "cluster",
-		Configure:    func(c *api.Config) { c.Cluster = w.cluster },
-		Routes:       w.cluster.Routes(),
-		Wrap:         w.cluster.Authenticate,
-		Health:       func(h *api.Health) { h.Cluster = w.clusterStatus() },
-		Ready:        w.cluster.ReadyForSites,
-		ReadyForJobs: w.cluster.Ready,
+		Name:      "cluster",
+		Configure: func(c *api.Config) { c.Cluster = w.cluster },
+		Routes:    w.cluster.Routes(),
+		Wrap:      w.cluster.Authenticate,
+		Health:    func(h *api.Health) { h.Cluster = w.clusterStatus() },
+		Ready:     w.cluster.ReadyForSites,
+		ReadyForJobs: func() error {
+			if err := w.cluster.Ready(); err != nil {
+				return err
+			}
+			return w.keys.Ready() // it needs the member list
+		},
 		Run: func(ctx context.Context) error {
 			defer w.membership.Done()
 			return w.cluster.Run(ctx, w.jobs.targets.SetNodes)

@@ -137,6 +137,9 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		resp.Copy = p.cloneTenants()
 	}
 	httpjson.Write(w, http.StatusOK, resp) // the peer retries if the write fails
+	if sender != nil && resp.Summary != nil && resp.Summary.At.Generation != 0 {
+		sender.hasOurSummary.Store(true)
+	}
 }
 
 // respondTo serves the lookup of one key. sender is nil if it is unknown, and asWitness is the member list if it wants a report.

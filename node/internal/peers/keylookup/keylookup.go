@@ -85,6 +85,7 @@ type Service struct {
 	lookups      prometheus.Counter
 	groups       gather.Groups[groupKey, *question]
 	running      atomic.Pointer[context.Context] // see lifetime
+	ready        atomic.Bool                     // see Ready
 	isOverloaded func(due time.Time) bool        // a test replaces it, because nothing is late in virtual time
 
 	mu     sync.Mutex // guards the fields below

@@ -46,6 +46,8 @@ type peer struct {
 	wake chan struct{} // capacity 1; requests a probe
 	// takesGroups is that of the peer's latest response.
 	takesGroups atomic.Bool
+	// hasOurSummary is set once the peer has fetched this process's summary.
+	hasOurSummary atomic.Bool
 	// lastGroup is closed when the next group of lookups may be sent.
 	lastGroup atomic.Pointer[<-chan struct{}]
 

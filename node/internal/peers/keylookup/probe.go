@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/dialerr"
 	"github.com/aquifer-fleet/aquifer/internal/liveness"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 )
@@ -20,6 +21,8 @@ const (
 	retryInterval = 500 * time.Millisecond
 	// probeSpacing is the mean time between a node's probes in a large cluster, where they are most of its idle work.
 	probeSpacing = 100 * time.Millisecond
+	// maxUnready is the longest that a node waits for its first exchange of summaries.
+	maxUnready = 2 * time.Second
 	// lookupTries allows for pooled connections that the peer has just closed, as it does when it drains.
 	lookupTries = 3
 )
@@ -31,6 +34,7 @@ func (s *Service) Run(ctx context.Context) error {
 	s.running.Store(&ctx)
 	defer s.running.Store(nil)
 	running.Go(func() { s.scan(ctx) })
+	defer time.AfterFunc(maxUnready, func() { s.ready.Store(true) }).Stop()
 	watched := make(map[*peer]context.CancelFunc)
 	for range ctxtime.Rounds(ctx, retryInterval) {
 		s.summary.settle(time.Now())
@@ -49,6 +53,21 @@ func (s *Service) Run(ctx context.Context) error {
 			}
 		}
 	}
+	return nil
+}
+
+// Ready returns a fault until the node has exchanged summaries with each running peer, or for maxUnready. A member
+// whose summary the others lack can hold any key, so its silence would stop the new jobs of all tenants.
+func (s *Service) Ready() error {
+	if s.ready.Load() {
+		return nil
+	}
+	for _, p := range s.members().peers {
+		if p.presence().health != down && (!p.hasCopy() || !p.hasOurSummary.Load()) {
+			return fault.New(fault.Unavailable, "the node has not exchanged its list of tenants with %s yet", p.id)
+		}
+	}
+	s.ready.Store(true)
 	return nil
 }
 

@@ -1,10 +1,12 @@
 package members_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
 func TestNodeThatIsItsOnlySeedOpensItsSiteAtOnce(t *testing.T) {
@@ -42,6 +44,43 @@ func TestMembersOfAnotherClusterTakeNoShare(t *testing.T) {
 			if got := n.Gauge("aquifer_cluster_sharers"); got != 2 {
 				t.Errorf("%s divides its limits by %v, want 2", n.Name, got)
 			}
+		}
+	})
+}
+
+func TestMemberThatHangsAsSoonAsItIsReadyStopsNoOtherTenant(t *testing.T) {
+	run(t, 2, func(t *testing.T, c *cluster) {
+		joining, other := c.nodes[0], c.nodes[1]
+		for _, n := range c.nodes {
+			n.Configure(func(cfg *node.Config) {
+				cfg.Cluster.Provider = "static"
+				cfg.Cluster.Members = []string{"node-0=" + joining.URL(), "node-1=" + other.URL()}
+			})
+		}
+		c.Net.SetPath(other.Machine, joining.Machine, nodetest.Path{Latency: 200 * time.Millisecond})
+		other.Start()
+		time.Sleep(10100 * time.Millisecond)
+		joining.Start()
+		for joining.Client().Ready(t.Context()) != nil {
+			time.Sleep(time.Millisecond)
+		}
+		joining.Freeze()
+		defer joining.Thaw()
+		time.Sleep(time.Second)
+		c.submit(c.userOf(other), "http://api.test/", "")
+	})
+}
+
+func TestMemberIsReadyAlthoughAPeerHangs(t *testing.T) {
+	run(t, 3, func(t *testing.T, c *cluster) {
+		c.start()
+		c.nodes[0].Stop()
+		c.nodes[1].Freeze()
+		defer c.nodes[1].Thaw()
+		c.nodes[0].Start()
+		time.Sleep(2 * time.Second)
+		if err := c.nodes[0].Client().Ready(t.Context()); err != nil && strings.Contains(err.Error(), "tenants") {
+			t.Error(err)
 		}
 	})
 }
