@@ -124,7 +124,7 @@ components:
         left_out: {$ref: "#/components/schemas/LeftOut"}
         backends: {type: array, description: "The backends that the request has named, or else all paused ones.", items: {$ref: "#/components/schemas/BackendState"}}
         missing_nodes: {type: array, description: The nodes that have not confirmed the change or the state of `backends`., items: {type: string}}
-        stopped_nodes: {type: array, description: The nodes that do not run. They get the change from a running member when they start., items: {type: string}}
+        stopped_nodes: {type: array, description: The nodes that neither run nor hold jobs. They get the change from a running member when they start., items: {type: string}}
         other_regions: {type: array, items: {$ref: "#/components/schemas/RegionBackend"}}
         pending_webhooks: {type: integer, description: The number of webhooks that the node had for a host when it was resumed.}
         only_this_node: {type: boolean, description: "There are other nodes, which the change does not cover."}
