@@ -80,7 +80,9 @@ func hostOf(name string) string {
 
 // summed returns the rows of a host for all nodes of a scope. own are those in the response to a change, which
 // describe only one node. JSON keeps that meaning.
-func (f targetFlags) summed(p *process, remote *client.Client, scope, name string, own []client.Target) []client.Target {
+func (f targetFlags) summed(
+	p *process, remote *client.Client, scope, name string, own []client.Target,
+) []client.Target {
 	if f.JSON || scope == client.ScopeNode {
 		return own
 	}

@@ -51,7 +51,7 @@ func (s *Service) serveReload(w http.ResponseWriter, r *http.Request, force bool
 		},
 	})
 	for _, region := range result.Retired {
-		warning := "region " + region + ", whose jobs have moved, has not responded; if it still runs, it has not reloaded"
+		warning := "the emptied region " + region + " has not responded; if it still runs, it has not reloaded"
 		result.Self[0].Warnings = append(result.Self[0].Warnings, warning)
 	}
 	result.Regions[s.Census.Region] = result.Self

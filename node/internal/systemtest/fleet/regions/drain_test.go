@@ -52,7 +52,7 @@ func TestReloadWarnsOfADrainedRegionThatDoesNotRespond(t *testing.T) {
 		time.Sleep(time.Minute) // until ord has noticed
 		got, err := w.ord[0].Client().ReloadFleet(t.Context())
 		failed := slices.ContainsFunc(got.Nodes, func(n client.NodeReload) bool { return n.Region == "ams" })
-		if err != nil || failed || strings.Count(fmt.Sprint(got.Nodes), "whose jobs have moved, has not responded") != 1 {
+		if err != nil || failed || strings.Count(fmt.Sprint(got.Nodes), "the emptied region ams has not responded") != 1 {
 			t.Errorf("got %+v, %v", got, err)
 		}
 	})
