@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -144,11 +145,28 @@ func (w *socketWiring) addTranscriptStore(s *sockets.Store) (transcript.Store, e
 		Link: conn, Prefix: c.StreamPrefix, Retention: retention, Shards: c.ReaderShards, Logger: w.deps.Logger,
 		Keys: strings.Join(w.cfg.Replication.Keys, ","),
 	})
-	w.register(feature{Name: "transcript store", Run: func(ctx context.Context) error {
+	distance := &sockets.Distance{HasSite: w.hasReplayRoute, Region: w.cfg.Regions.Self, Logger: w.deps.Logger}
+	distance.Ping = func(ctx context.Context) error {
+		_, err := link.Do(ctx, conn, link.FirstToRespond)
+		return err
+	}
+	w.register(feature{Name: "transcript store", Diagnose: distance.Diagnose, Run: func(ctx context.Context) error {
 		defer conn.Close()
+		var measuring sync.WaitGroup
+		defer measuring.Wait()
+		measuring.Go(func() { distance.Run(ctx) })
 		return s.Valkey.Run(ctx)
 	}})
 	return s.Valkey, nil
+}
+
+func (w *socketWiring) hasReplayRoute() bool {
+	for _, route := range w.via.Load().Routes() {
+		if route.Replay {
+			return true
+		}
+	}
+	return false
 }
 
 // addTranscriptRoutes registers the routes that list, export and delete transcripts. Without a store, they respond with 404.
