@@ -47,12 +47,15 @@ func (t *Table) Cleared(id string) bool {
 	return e.Has(TakenOver|Released) && !e.MayHold(Jobs)
 }
 
-// MayReturnWithWork reports whether a member that does not run may have unfinished work. The last report of a crashed
-// one is no proof, but counts if it showed no jobs and another member has replaced it.
+// MayReturnWithWork reports whether a member that does not run may have unfinished work, as Cleared and Away do. The
+// exception is one that has crashed without jobs in its last report, and that another member has replaced.
 func (t *Table) MayReturnWithWork(id string) bool {
+	if slices.Contains(t.Members.PeerIDs(), id) {
+		return !t.Cleared(id)
+	}
 	e := t.member(id)
 	startedSince := func(other Entry) bool { return other.StartedAt > e.version() }
-	replaced := e.LeftAt != 0 && slices.ContainsFunc(append(t.members(), t.Self()), startedSince)
+	replaced := slices.ContainsFunc(append(t.members(), t.Self()), startedSince)
 	return e.MayHold(Work) && (e.Jobs > 0 || e.At == 0 || !replaced)
 }
 

@@ -158,14 +158,11 @@ func TestStoppedMemberWithJobsHasNotConfirmedAPauseOrALimit(t *testing.T) {
 	})
 }
 
-func TestPauseAndLimitNameAMemberThatHasStoppedWithoutJobs(t *testing.T) {
-	run(t, 2, func(t *testing.T, w *world) {
+// Its cluster expects it back, and it then accepts jobs.
+func TestListedMemberThatHasStoppedWithoutJobsHasNotConfirmedAPause(t *testing.T) {
+	run(t, 2, func(_ *testing.T, w *world) {
 		w.ams[1].Stop()
-		pause, err := w.ams[0].Client().SetPausedIn(t.Context(), client.ScopeRegion, "api.test", "", true)
-		limit := w.limit(w.iad[0], client.ScopeFleet, 1)
-		if got := fmt.Sprint(pause.MissingNodes, pause.StoppedNodes, limit.StoppedNodes); err != nil || got != "[] [ams-2] [ams-2]" {
-			t.Errorf("got %s, %v", got, err)
-		}
+		w.setPaused(w.ams[0], client.ScopeRegion, true, "ams-2")
 	})
 }
 
