@@ -78,13 +78,13 @@ func printFindings(b *strings.Builder, label string, findings []string) {
 	}
 }
 
-// readFaults returns the fleet's faults and a scope's outages, or none if the token or the node's release lacks them.
-func readFaults(ctx context.Context, node *client.Client, scope string) (faults, outages []string, _ error) {
+// readFindings returns the fleet's report at a scope. It is empty if the token or the node's release lacks it.
+func readFindings(ctx context.Context, node *client.Client, scope string) (client.FleetHealth, error) {
 	health, err := node.FleetHealthIn(ctx, scope)
 	if isForbidden(err) || errors.Is(err, client.ErrForeign) {
-		return nil, nil, nil
+		return client.FleetHealth{}, nil
 	}
-	return health.Faults, health.Outages, err
+	return health, err
 }
 
 func (*fleetCommand) examples() string {

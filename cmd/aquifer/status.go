@@ -37,9 +37,10 @@ type nodeStatus struct {
 	Routes   []client.Route  `json:"routes,omitzero"` // nil if the token or the node's release does not provide them
 	// Traffic covers the cluster. It is zero without an admin token, and with --user.
 	Traffic client.TrafficReport `json:"traffic,omitzero"`
-	// Faults cover the fleet, and so do Outages in JSON. They are empty with a user token.
+	// Faults cover the fleet, and so do Outages and Notices in JSON. They are empty with a user token.
 	Faults  []string `json:"faults,omitempty"`
 	Outages []string `json:"outages,omitempty"`
+	Notices []string `json:"notices,omitempty"`
 }
 
 func (c *statusCommand) Run(p *process, node *client.Client) error {
@@ -80,7 +81,11 @@ func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io
 		if c.JSON {
 			scope = client.ScopeFleet
 		}
-		s.Faults, s.Outages, err = readFaults(ctx, node, scope)
+		var found client.FleetHealth
+		found, err = readFindings(ctx, node, scope)
+		s.Faults = found.Faults
+		s.Outages = found.Outages
+		s.Notices = found.Notices
 	}
 	if isForbidden(err) {
 		_, _ = fmt.Fprintln(stderr, "the node's totals and targets are not shown: they need an API or admin token")
@@ -109,6 +114,7 @@ func (s nodeStatus) format(base string) string {
 	var b strings.Builder
 	printFindings(&b, "FAULT", s.Faults)
 	printFindings(&b, "DOWN", s.Outages)
+	printFindings(&b, "notice", s.Notices)
 	printTraffic(&b, s.Traffic)
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-9s "+format+"\n", append([]any{name}, args...)...)
@@ -262,7 +268,7 @@ func (*statusCommand) examples() string {
   watch aquifer status --fleet
   aquifer status --json | jq .stats.backlog
 
-The status opens with the faults that aquifer fleet shows, and the hosts that are down for the nodes
+The status opens with the faults and notices that aquifer fleet shows, and the hosts that are down for the nodes
 that it covers. Then comes the state of each busy route in the whole cluster, and what takes the time
 of its backends. That part needs an admin token if the node has tokens.
 
