@@ -78,6 +78,44 @@ func TestResendsUnrecordedCommandsInOrder(t *testing.T) {
 	})
 }
 
+const replaying = `{"type":"status","state":"replaying","epoch":"7"}`
+
+func TestResendsWhatAWaitingRoomHasDiscarded(t *testing.T) {
+	for name, first := range map[string]string{"current node": heartbeat, "node without heartbeats": replaying} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, client.Config{}, func(t *testing.T, f *fixture) {
+				f.queue("a")
+				f.start()
+				p := f.next("0-0").accept()
+				p.wantCommands("a")
+				p.send(`{"type":"status","state":"queued"}`, `{"type":"status","state":"admitted"}`)
+				f.queue("b")
+				p.wantCommands() // b could reach the node before a
+				p.send(first)
+				p.wantCommands("a", "b")
+				p.send(replaying, heartbeat, `{"type":"status","state":"connected"}`)
+				p.wantCommands()
+			})
+		})
+	}
+}
+
+func TestSendsEachCommandOnceWithoutAWaitingRoom(t *testing.T) {
+	for _, first := range []string{heartbeat, replaying} {
+		bubble(t, client.Config{}, func(t *testing.T, f *fixture) {
+			f.queue("a")
+			f.start()
+			p := f.next("0-0").accept()
+			p.wantCommands("a")
+			p.send(first, `{"type":"status","state":"of_a_later_release"}`)
+			f.queue("b")
+			p.wantCommands("b")
+			p.send(heartbeat, `{"type":"status","state":"connected"}`)
+			p.wantCommands()
+		})
+	}
+}
+
 func TestReportsMaybeExecutedOnce(t *testing.T) {
 	bubble(t, client.Config{}, func(t *testing.T, f *fixture) {
 		f.start()

@@ -21,7 +21,7 @@ type outbox struct {
 	last     uint64 // the number of the newest command
 	// The highest numbers that were sent: on this connection, on any, and on any that was unrecorded.
 	sent, everSent, relayed uint64
-	unrecorded              bool // the state of this connection
+	unrecorded, held        bool // the state of this connection
 }
 
 type queued struct {
@@ -66,9 +66,23 @@ func (o *outbox) wakeWriter() {
 func (o *outbox) rewind(unrecorded bool) (everSent, relayed uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.sent, o.unrecorded = 0, unrecorded
+	o.sent, o.unrecorded, o.held = 0, unrecorded, false
 	o.wakeWriter()
 	return o.everSent, o.relayed
+}
+
+// hold stops the writer until release or rewind. It then starts again at the oldest command.
+func (o *outbox) hold() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.sent, o.held = 0, true
+}
+
+func (o *outbox) release() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.held = false
+	o.wakeWriter()
 }
 
 // oldest returns the ID of the oldest command, unless its number is above n.
@@ -104,7 +118,7 @@ func (o *outbox) next() ([]byte, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	i, _ := slices.BinarySearchFunc(o.commands, o.sent+1, func(q queued, n uint64) int { return cmp.Compare(q.number, n) })
-	if i == len(o.commands) {
+	if o.held || i == len(o.commands) {
 		return nil, false
 	}
 	q := o.commands[i]

@@ -24,6 +24,7 @@ type socket struct {
 	handle   Handler
 	watchdog *watchdog
 
+	received    bool      // a message has arrived
 	healthy     bool      // the connection made progress or lasted, so the backoff starts over
 	unavailable bool      // the handshake got 503 with Retry-After
 	notBefore   time.Time // the earliest next attempt that the node has asked for
@@ -94,6 +95,7 @@ func (s *socket) receive(data []byte) error {
 	if err != nil {
 		return fmt.Errorf("invalid message from the node: %w", err)
 	}
+	s.trackWaitingRoom(e)
 	c := s.client
 	switch e.Type {
 	case protocol.TypeHeartbeat:
@@ -123,6 +125,19 @@ func (s *socket) receive(data []byte) error {
 		return s.receiveError(e)
 	}
 	return s.handle(e)
+}
+
+// trackWaitingRoom holds the commands while a front door keeps the socket waiting, and resends them when a node
+// responds. A node starts with a heartbeat, or if it is older, with the status replaying or unrecorded. Any other first
+// status comes from a front door, which may discard what it receives.
+func (s *socket) trackWaitingRoom(e protocol.Envelope) {
+	switch {
+	case e.Type == protocol.TypeHeartbeat, e.State == protocol.StateReplaying, e.State == protocol.StateUnrecorded:
+		s.client.outbox.release()
+	case e.Type == protocol.TypeStatus && !s.received:
+		s.client.outbox.hold()
+	}
+	s.received = true
 }
 
 func (s *socket) receiveStatus(e protocol.Envelope) {

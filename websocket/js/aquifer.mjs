@@ -523,11 +523,26 @@ export class Session {
       connection.parts = "";
     } else {
       const message = parse(text);
+      if (!this.#atSite) this.#trackWaitingRoom(connection, message);
       connection.heartbeats ||= message.type === "heartbeat";
       if (message.type !== "heartbeat") this.#receive(connection, message);
     }
     connection.silentSince = Date.now();
     if (this.#connection === connection) this.#watchSilence(connection);
+  }
+
+  /**
+   * Holds the commands while a front door keeps the socket waiting, and resends them when a node responds. A node
+   * starts with a heartbeat, or if it is older, with the status replaying or unrecorded. Any other first status comes
+   * from a front door, which may discard what it receives.
+   *
+   * @param {Connection} connection
+   * @param {{ type: string, state?: string }} message
+   */
+  #trackWaitingRoom(connection, { type, state }) {
+    const fromNode = type === "heartbeat" || state === "replaying" || state === "unrecorded";
+    if (fromNode && !connection.ready) this.#sendPending(connection);
+    if (!fromNode && type === "status" && connection.heartbeats === undefined) connection.ready = false;
   }
 
   /**

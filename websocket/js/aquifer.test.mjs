@@ -117,6 +117,42 @@ test("resends unrecorded commands in order", (t) => {
   assert.deepEqual(f.handled, ["command_recorded a", "invalid_message c"]);
 });
 
+for (const first of [{ type: "heartbeat" }, status("replaying")]) {
+  test(`resends what a waiting room has discarded, after the node's ${first.state ?? first.type}`, (t) => {
+    const f = start(t);
+    f.session.send(1, "a");
+    f.open();
+    f.receive(status("queued"), status("admitted"));
+    f.session.send(1, "b");
+    assert.deepEqual(f.socket.sent.splice(0), ["a"]); // b could reach the node before a
+    f.receive(first);
+    assert.deepEqual(f.socket.sent.splice(0), ["a", "b"]);
+    f.receive(status("replaying"), { type: "heartbeat" }, status("connected"));
+    assert.deepEqual(f.socket.sent, []);
+  });
+
+  test(`sends each command once if the node's ${first.state ?? first.type} comes first`, (t) => {
+    const f = start(t);
+    f.session.send(1, "a");
+    f.open();
+    f.receive(first, status("of_a_later_release"));
+    f.session.send(1, "b");
+    assert.deepEqual(f.socket.sent.splice(0), ["a", "b"]);
+    f.receive({ type: "heartbeat" }, status("connected"));
+    assert.deepEqual(f.socket.sent, []);
+  });
+}
+
+test("a command that a waiting room has discarded is relayed once to an unrecorded socket", (t) => {
+  const f = start(t, { allowUnrecorded: true });
+  f.session.send(1, "a");
+  f.open();
+  const types = [];
+  f.socket.send = (text) => types.push(JSON.parse(text).type);
+  f.receive(status("queued"), { type: "heartbeat" }, status("unrecorded", { stream_id: "2-0" }), status("connected"));
+  assert.deepEqual([types, f.handled], [["command", "relay"], []]);
+});
+
 test("reports maybe_executed once", (t) => {
   const f = start(t);
   f.open();

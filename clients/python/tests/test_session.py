@@ -1,6 +1,7 @@
 """The blocking Session runs an AsyncSession, so these tests cover both."""
 
 import importlib
+import json
 import os
 import sys
 import threading
@@ -188,11 +189,43 @@ def test_a_site_without_replay_is_named(chat: Chat) -> None:
         pass
 
 
-def test_a_silent_connection_is_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("first", ['{"type":"heartbeat"}', '{"type":"status","state":"replaying"}'])
+def test_a_waiting_room_loses_and_repeats_no_command(first: str) -> None:
+    admit = threading.Event()
+
+    def front_door(socket: ServerConnection) -> None:
+        socket.send('{"type":"status","state":"queued"}')
+        admit.wait(PATIENCE)
+        socket.ping().wait(PATIENCE)  # what the client has sent so far precedes the pong
+        with suppress(TimeoutError):
+            while True:
+                socket.recv(0)
+        for message in (first, '{"type":"heartbeat"}', '{"type":"status","state":"connected"}'):
+            socket.send(message)
+        for n, text in enumerate(socket, 1):
+            command = json.loads(text)
+            socket.send(json.dumps(command | {"type": "command_recorded"}))
+            socket.send(json.dumps(command | {"type": "event", "stream_id": f"7-{n}"}))
+
+    with serve_sockets(front_door, "127.0.0.1", 0, subprotocols=[Subprotocol("aqueduct.v1")]) as node:
+        threading.Thread(target=node.serve_forever, daemon=True).start()
+        with aquifer.Session(f"ws://127.0.0.1:{node.socket.getsockname()[1]}", session_id="s") as session:
+            session.send("a")
+            session.send("b")
+            admit.set()
+            assert take(session, 2) == ["a", "b"]
+            session.send("c")
+            assert take(session, 1) == ["c"]
+
+
+@pytest.mark.parametrize("waiting_room", [False, True])
+def test_a_silent_connection_is_replaced(monkeypatch: pytest.MonkeyPatch, waiting_room: bool) -> None:
     monkeypatch.setattr("aquifer._session._MAX_SILENCE", 0.2)
 
     def fall_silent(socket: ServerConnection) -> None:
         assert socket.request
+        if waiting_room:
+            socket.send('{"type":"status","state":"queued"}')
         socket.send('{"type":"heartbeat"}')
         for n in range(1, 3 if socket.request.path.endswith("after=7-1") else 2):
             socket.send(f'{{"type":"event","message_id":"{n}","stream_id":"7-{n}","payload":{{"n":{n}}}}}')

@@ -54,36 +54,38 @@ connection);else if(connection.socket?.protocol!==SUBPROTOCOL)throw new NoNodeEr
 openedAt;this.#watchSilence(connection)}#receiveText(connection,text){const parse=this.#atSite?parseKeepingPayload:JSON.parse;if(this.#atSite&&!connection.heartbeats&&
 !/^\{"type":"(heartbeat|error)"/.test(text)){throw new NoNodeError("the site's first message is not from an Aquifer node")}this.#atSite?.onData();if(text.startsWith(
 "+")){connection.parts+=text.slice(1)}else if(text.startsWith("=")){this.#receive(connection,parse(connection.parts+text.slice(1)));connection.parts=""}else{const message=parse(
-text);connection.heartbeats||=message.type==="heartbeat";if(message.type!=="heartbeat")this.#receive(connection,message)}connection.silentSince=Date.now();if(this.#connection===
-connection)this.#watchSilence(connection)}#receive(connection,message){const{run}=connection;if(["ack","event","loss","command"].includes(message.type)){const cursor=message.
-stream_id;if(isAfter(cursor,this.#cursor)){this.#deliver(run,message,()=>{this.#cursor=cursor;connection.healthy=true})}}else if(message.type==="error"&&message.
-reason==="maybe_executed"){if(!this.#reported.has(message.stream_id)){this.#deliver(run,message,()=>{this.#reported.add(message.stream_id);if(this.#reported.size>
-MAX_REPORTS)this.#reported.delete(this.#reported.values().next().value)})}}else if(message.type==="error"&&message.reason==="backend_refused"&&!this.#atSite){this.#deliver(
-run,message,()=>{throw new RefusedError(message.code??0)})}else if(this.#apply(connection,message)){this.#deliver(run,message)}}#apply(connection,message){switch(`${message.
-type} ${(message.type==="status"?message.state:message.reason)??""}`.trim()){case"status unrecorded":this.#cursor=message.stream_id;connection.unrecorded=true;if(connection.
-ready)this.#sendPending(connection);break;case"status connected":if(!connection.ready)this.#sendPending(connection);break;case"command_relayed":case"command_rec\
-orded":connection.healthy=true;return this.#pending.delete(message.message_id??"");case"status replay_complete":if(message.epoch&&!this.#cursor.startsWith(`${message.
-epoch}-`))this.#cursor=`${message.epoch}-0`;break;case"status server_draining":case"error handshake_rejected":case"error backend_refused":connection.notBefore=Date.
-now()+(message.retry_after_ms??0);break;case"error replay_gap":throw new GapError(this.#cursor,message);case"error server_draining":return false;case"error inva\
-lid_message":this.#pending.delete(message.message_id??"");break;case"error backend_protocol":case"error backend_blocked":connection.failure=[message.reason,message.
-error].filter(Boolean).join(": ");break}return true}#closed(connection,code,reason){if(code===1e3&&!connection.failure&&!this.#atSite)return this.close();const error=new CloseError(
-code,connection.failure||reason);if(endsSession(code)||code===1009)throw error;if(!connection.openedAt)connection.notBefore=Date.now()+HIDDEN_RETRY_AFTER_MS;this.#retry(
-connection,error,!connection.openedAt)}#rejected(connection,{statusCode,headers}){const error=new HandshakeError(statusCode);if(!isTemporary(statusCode))throw error;
-const retryAfter=headers["retry-after"]??"";connection.notBefore=/^\d+$/.test(retryAfter)?Date.now()+1e3*Number(retryAfter):Date.parse(retryAfter)||0;this.#retry(
-connection,error,statusCode===503&&retryAfter!=="")}#retry({run,openedAt,healthy,notBefore},cause,unavailable){this.#disconnect();if(healthy||openedAt&&Date.now()-
-openedAt>=HEALTHY_AFTER_MS)run.failures=0;if(unavailable)run.failures=Math.min(run.failures,MAX_UNAVAILABLE_DOUBLINGS);run.notBefore=notBefore;const{minBackoffMs,
-maxBackoffMs,onRetry}=this.#options;const limit=Math.min(minBackoffMs*2**run.failures++,maxBackoffMs);const delay=Math.max(notBefore-Date.now(),0)+limit*(1-Math.
-random()/2);this.#setTimer(delay,()=>this.#connect(run));onRetry?.(cause,delay)}#watchSilence(connection){const{heartbeats=true,silentSince,wokeAt}=connection;const unconfirmed=this.#pending.
-size>0;if(unconfirmed&&(this.#hasConfirmTimeout||!heartbeats)){return this.#expireIn(connection,this.#options.confirmTimeoutMs,"no response to a command")}if(!heartbeats)
-return this.#clearTimer();let limit=Math.abs(Date.now()-wokeAt)<CATCH_UP_MS?SILENCE_MS.afterWake:SILENCE_MS.listening;if(this.#atSite?.expendable&&!connection.heartbeats)
-limit=SILENCE_MS.afterUpgrade;const left=Math.min(silentSince+limit-Date.now(),unconfirmed?SILENCE_MS.unconfirmed:limit);const delay=Math.max(left,CATCH_UP_MS);
-const dueAt=Date.now()+delay;const Silence=this.#atSite&&!connection.heartbeats?NoNodeError:Error;const expire=()=>this.#retry(connection,new Silence(`no messag\
-e from the node for ${Date.now()-silentSince} ms`));this.#setTimer(delay,()=>{const bytes=[...this.#pending.values()].reduce((sum,command)=>sum+byteLength(command.
-message),0);const upload=1e3*Math.floor(bytes/UPLOAD_BYTES_PER_SECOND);const catchUp=Date.now()-dueAt>LATE_TIMER_MS?CATCH_UP_MS:0;const extension=Math.max(Math.
-min(upload,silentSince+DEFAULTS.confirmTimeoutMs-Date.now()),catchUp);if(extension>0)this.#setTimer(extension,expire);else expire()})}#onWake=({type})=>{this.#enqueue(
-()=>{const run=this.#run;const connection=this.#connection;const mayRedial=type==="online"&&!(this.#atSite&&this.#cursor===START);if(connection?.openedAt){connection.
-wokeAt=Date.now();this.#watchSilence(connection)}else if(run&&(!connection||mayRedial)){this.#disconnect();this.#setTimer(Math.max((run.notBefore??0)-Date.now(),
-0),()=>this.#connect(run))}})};#expireIn(connection,ms,what){this.#setTimer(ms,()=>this.#retry(connection,new Error(`${what} within ${ms} ms`)))}#setTimer(ms,callback){
+text);if(!this.#atSite)this.#trackWaitingRoom(connection,message);connection.heartbeats||=message.type==="heartbeat";if(message.type!=="heartbeat")this.#receive(
+connection,message)}connection.silentSince=Date.now();if(this.#connection===connection)this.#watchSilence(connection)}#trackWaitingRoom(connection,{type,state}){
+const fromNode=type==="heartbeat"||state==="replaying"||state==="unrecorded";if(fromNode&&!connection.ready)this.#sendPending(connection);if(!fromNode&&type==="\
+status"&&connection.heartbeats===void 0)connection.ready=false}#receive(connection,message){const{run}=connection;if(["ack","event","loss","command"].includes(message.
+type)){const cursor=message.stream_id;if(isAfter(cursor,this.#cursor)){this.#deliver(run,message,()=>{this.#cursor=cursor;connection.healthy=true})}}else if(message.
+type==="error"&&message.reason==="maybe_executed"){if(!this.#reported.has(message.stream_id)){this.#deliver(run,message,()=>{this.#reported.add(message.stream_id);
+if(this.#reported.size>MAX_REPORTS)this.#reported.delete(this.#reported.values().next().value)})}}else if(message.type==="error"&&message.reason==="backend_refu\
+sed"&&!this.#atSite){this.#deliver(run,message,()=>{throw new RefusedError(message.code??0)})}else if(this.#apply(connection,message)){this.#deliver(run,message)}}#apply(connection,message){
+switch(`${message.type} ${(message.type==="status"?message.state:message.reason)??""}`.trim()){case"status unrecorded":this.#cursor=message.stream_id;connection.
+unrecorded=true;if(connection.ready)this.#sendPending(connection);break;case"status connected":if(!connection.ready)this.#sendPending(connection);break;case"com\
+mand_relayed":case"command_recorded":connection.healthy=true;return this.#pending.delete(message.message_id??"");case"status replay_complete":if(message.epoch&&
+!this.#cursor.startsWith(`${message.epoch}-`))this.#cursor=`${message.epoch}-0`;break;case"status server_draining":case"error handshake_rejected":case"error bac\
+kend_refused":connection.notBefore=Date.now()+(message.retry_after_ms??0);break;case"error replay_gap":throw new GapError(this.#cursor,message);case"error serve\
+r_draining":return false;case"error invalid_message":this.#pending.delete(message.message_id??"");break;case"error backend_protocol":case"error backend_blocked":
+connection.failure=[message.reason,message.error].filter(Boolean).join(": ");break}return true}#closed(connection,code,reason){if(code===1e3&&!connection.failure&&
+!this.#atSite)return this.close();const error=new CloseError(code,connection.failure||reason);if(endsSession(code)||code===1009)throw error;if(!connection.openedAt)
+connection.notBefore=Date.now()+HIDDEN_RETRY_AFTER_MS;this.#retry(connection,error,!connection.openedAt)}#rejected(connection,{statusCode,headers}){const error=new HandshakeError(
+statusCode);if(!isTemporary(statusCode))throw error;const retryAfter=headers["retry-after"]??"";connection.notBefore=/^\d+$/.test(retryAfter)?Date.now()+1e3*Number(
+retryAfter):Date.parse(retryAfter)||0;this.#retry(connection,error,statusCode===503&&retryAfter!=="")}#retry({run,openedAt,healthy,notBefore},cause,unavailable){
+this.#disconnect();if(healthy||openedAt&&Date.now()-openedAt>=HEALTHY_AFTER_MS)run.failures=0;if(unavailable)run.failures=Math.min(run.failures,MAX_UNAVAILABLE_DOUBLINGS);
+run.notBefore=notBefore;const{minBackoffMs,maxBackoffMs,onRetry}=this.#options;const limit=Math.min(minBackoffMs*2**run.failures++,maxBackoffMs);const delay=Math.
+max(notBefore-Date.now(),0)+limit*(1-Math.random()/2);this.#setTimer(delay,()=>this.#connect(run));onRetry?.(cause,delay)}#watchSilence(connection){const{heartbeats=true,
+silentSince,wokeAt}=connection;const unconfirmed=this.#pending.size>0;if(unconfirmed&&(this.#hasConfirmTimeout||!heartbeats)){return this.#expireIn(connection,this.#options.
+confirmTimeoutMs,"no response to a command")}if(!heartbeats)return this.#clearTimer();let limit=Math.abs(Date.now()-wokeAt)<CATCH_UP_MS?SILENCE_MS.afterWake:SILENCE_MS.
+listening;if(this.#atSite?.expendable&&!connection.heartbeats)limit=SILENCE_MS.afterUpgrade;const left=Math.min(silentSince+limit-Date.now(),unconfirmed?SILENCE_MS.
+unconfirmed:limit);const delay=Math.max(left,CATCH_UP_MS);const dueAt=Date.now()+delay;const Silence=this.#atSite&&!connection.heartbeats?NoNodeError:Error;const expire=()=>this.#retry(
+connection,new Silence(`no message from the node for ${Date.now()-silentSince} ms`));this.#setTimer(delay,()=>{const bytes=[...this.#pending.values()].reduce((sum,command)=>sum+
+byteLength(command.message),0);const upload=1e3*Math.floor(bytes/UPLOAD_BYTES_PER_SECOND);const catchUp=Date.now()-dueAt>LATE_TIMER_MS?CATCH_UP_MS:0;const extension=Math.
+max(Math.min(upload,silentSince+DEFAULTS.confirmTimeoutMs-Date.now()),catchUp);if(extension>0)this.#setTimer(extension,expire);else expire()})}#onWake=({type})=>{
+this.#enqueue(()=>{const run=this.#run;const connection=this.#connection;const mayRedial=type==="online"&&!(this.#atSite&&this.#cursor===START);if(connection?.openedAt){
+connection.wokeAt=Date.now();this.#watchSilence(connection)}else if(run&&(!connection||mayRedial)){this.#disconnect();this.#setTimer(Math.max((run.notBefore??0)-
+Date.now(),0),()=>this.#connect(run))}})};#expireIn(connection,ms,what){this.#setTimer(ms,()=>this.#retry(connection,new Error(`${what} within ${ms} ms`)))}#setTimer(ms,callback){
 this.#clearTimer();const expire=()=>{if(this.#timer===timer)callback()};const timer=setTimeout(()=>this.#enqueue(expire),Math.min(ms,2**31-1));if(this.#atSite?.
 onlyClosing)Object(timer).unref?.();this.#timer=timer}#clearTimer(){clearTimeout(this.#timer);this.#timer=void 0}#finish(code){const run=this.#run;this.#run=null;
 for(const type of WAKE_EVENTS)globalThis.removeEventListener?.(type,this.#onWake,true);this.#disconnect(code);return run}#disconnect(code){this.#clearTimer();const socket=this.#connection?.

@@ -20,6 +20,7 @@ from ._session_state import NEEDS_REPLAY, SUBPROTOCOL, Message, SessionOptions, 
 if TYPE_CHECKING:
     from websockets.asyncio.client import ClientConnection
 
+_HEARTBEAT = '{"type":"heartbeat"}'
 _MAX_SILENCE = 20.0  # the node sends a heartbeat every 5 s
 _HANDSHAKE_TIMEOUT = 15.0
 _QUEUE_TIMEOUT = 600.0  # a site's first handshake may wait in the route's queue
@@ -205,7 +206,7 @@ class AsyncSession:
         writing = asyncio.create_task(_write(socket, outbox))
         try:
             text = await _read(socket, _MAX_SILENCE) if socket.subprotocol == SUBPROTOCOL else ""
-            heartbeats = text == '{"type":"heartbeat"}'  # a node of v0.8.0 sends none
+            heartbeats = text == _HEARTBEAT  # a node of v0.8.0 sends none
             if not text or (self._state.site and not heartbeats):
                 raise SessionError("no_replay", NEEDS_REPLAY)
             if not self._accepted:
@@ -220,6 +221,7 @@ class AsyncSession:
                 if text[0] != "+":
                     await self._handle(self._state.parse(text), outbox)
                 text = await _read(socket, _MAX_SILENCE if heartbeats else None)
+                heartbeats = heartbeats or text == _HEARTBEAT  # a front door's statuses may precede the first
         except Exception:
             socket.transport.abort()  # a close frame would wait for a dead peer
             raise
@@ -232,8 +234,10 @@ class AsyncSession:
         connected = m.get("state") == "connected"
         if connected or message or m["type"] == "command_recorded":
             self._backoff.reset()
-        # A site's commands must not pass a loss marker, which precedes that status.
-        if not self._outbox and (connected or not self._state.site):
+        # A node starts with one of these. Earlier messages come from a front door, which may discard commands.
+        from_node = m["type"] == "heartbeat" or m.get("state") == "replaying"
+        # A site's commands must not pass a loss marker, which precedes the status connected.
+        if not self._outbox and (connected or (from_node and not self._state.site)):
             self._outbox = outbox
             for text in self._state.pending.values():
                 outbox.put_nowait(text)
