@@ -55,6 +55,9 @@ const UNSENT = Symbol("unsent");
 const SITE_OPTIONS = { maxBackoffMs: 4000, maxPending: Number.MAX_SAFE_INTEGER, maxMessageBytes: 64 << 20 };
 // A page may replace the global class with ResumingWebSocket.
 const NativeWebSocket = globalThis.WebSocket;
+const REACT_NATIVE = globalThis.navigator?.product === "ReactNative";
+const NEEDS_CRYPTO = "Aquifer needs crypto.getRandomValues. In React Native, set it to the function of expo-crypto, " +
+  "or install and import react-native-get-random-values";
 
 // The libraries whose heartbeats would end an absence. make generate copies this table for the node.
 //
@@ -757,8 +760,9 @@ export class Session {
     this.#clearTimer();
     const socket = this.#connection?.socket;
     this.#connection = null;
-    if (code === undefined) socket?.close();
-    else socket?.close(code);
+    if (code !== undefined) socket?.close(code);
+    else if (REACT_NATIVE) socket?.close(1001); // its default is 1000, which would end the session
+    else socket?.close();
   }
 }
 
@@ -789,8 +793,8 @@ export class Session {
  * } & EventTarget} SocketTarget
  */
 
-/** @type {new () => SocketTarget} */
-const SocketEventTarget = /** @type {never} */ (EventTarget);
+/** @type {new () => SocketTarget} The module must also load in older releases of React Native, which lack the class. */
+const SocketEventTarget = /** @type {never} */ (globalThis.EventTarget ?? Object);
 
 /** The constants and the event handlers of the standard class. */
 class SocketBase extends SocketEventTarget {
@@ -865,7 +869,7 @@ export class ResumingWebSocket extends SocketBase {
   #readyState = this.CONNECTING;
   #protocol = "";
   /** @type {"blob" | "arraybuffer"} */
-  #binaryType = "blob";
+  #binaryType = REACT_NATIVE ? "arraybuffer" : "blob"; // its Blob cannot be built from bytes
   /** @type {Message[] | null} */
   #history = []; // waits for the first status connected, and is null after it
   #idPrefix = `${randomId()}-`; // marks this socket's own commands
@@ -1106,7 +1110,7 @@ export class ResumingWebSocket extends SocketBase {
     if (this.#readyState !== this.OPEN) return;
     let data = typeof content === "string" ? content : /** @type {ArrayBuffer | Blob} */ (content.buffer);
     if (typeof data !== "string" && this.#binaryType === "blob") data = new Blob([data]);
-    this.dispatchEvent(new MessageEvent(type, { data, origin: this.#url.origin }));
+    this.dispatchEvent(messageEvent(type, { data, origin: this.#url.origin }));
   }
 
   /**
@@ -1496,6 +1500,14 @@ function closeEvent({ code, reason, wasClean }) {
 }
 
 /**
+ * @param {string} type
+ * @param {MessageEventInit} fields
+ */
+function messageEvent(type, fields) {
+  return globalThis.MessageEvent ? new MessageEvent(type, fields) : Object.assign(new Event(type), fields);
+}
+
+/**
  * Converts a loss marker or an error of the node to the exception that ends a ResumingWebSocket.
  *
  * @param {Message} message
@@ -1578,8 +1590,8 @@ function browserKey() {
  */
 function siteUrl(address) {
   try {
-    const url = new URL(address, globalThis.document?.baseURI ?? globalThis.location?.href);
-    url.protocol = url.protocol.replace("http", "ws");
+    const { href } = new URL(String(address), globalThis.document?.baseURI ?? globalThis.location?.href);
+    const url = new URL(href.replace(/^http/, "ws")); // React Native's URL has no setters
     if (/^wss?:$/.test(url.protocol) && !url.href.includes("#")) return url;
   } catch {
     // The error below covers a malformed URL too.
@@ -1621,12 +1633,10 @@ function transmit(connection, command) {
 
 /** @param {string | URL} address */
 function endpoint(address) {
-  const url = new URL(address, globalThis.location?.href);
+  const url = new URL(String(address), globalThis.location?.href);
   if (!/^(ws|http)s?:$/.test(url.protocol)) throw new TypeError(`url must be a ws, wss, http or https URL, got ${address}`);
-  url.protocol = url.protocol.replace("http", "ws");
-  url.hash = "";
-  if (url.pathname === "/") url.pathname = "/websocket";
-  return url;
+  const href = url.href.replace(/^http/, "ws").replace(/#.*/, ""); // React Native's URL has no setters
+  return new URL(href.replace(/^(\w+:\/\/[^/?]+)\/?(?=\?|$)/, "$1/websocket"));
 }
 
 /**
@@ -1690,6 +1700,7 @@ function byteLength(text) {
 
 // crypto.randomUUID is missing from pages without TLS.
 function randomId() {
+  if (!globalThis.crypto?.getRandomValues) throw new TypeError(NEEDS_CRYPTO); // an ID may be a secret
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
@@ -1700,4 +1711,4 @@ function randomUuid() {
 // These are for the other files of this folder, and may change in any release.
 export { eventHandler, MIN_ATTEMPTS, queueTask, randomId, SLEEP_MS, setEventHandler, WAKE_EVENTS, withParameters };
 export { closeEvent, HAS_FALLBACK, HEARTBEATS, NativeWebSocket, NoSessionError, protocolList, SCRIPT_TAG, SITE_FOLDER };
-export { SocketBase, StandIn, SUBPROTOCOL, siteUrl, UNSENT };
+export { messageEvent, REACT_NATIVE, randomUuid, SocketBase, StandIn, SUBPROTOCOL, siteUrl, UNSENT };

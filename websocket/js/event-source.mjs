@@ -1,6 +1,6 @@
 // The standard EventSource on top of replayFetch.
 
-import { eventHandler, queueTask, setEventHandler } from "./aquifer.mjs";
+import { eventHandler, messageEvent, queueTask, randomId, setEventHandler } from "./aquifer.mjs";
 import { EventParser } from "./event-parser.mjs";
 import { absoluteUrl, mayMarkUrl } from "./marking.mjs";
 import { replayFetch } from "./replay-fetch.mjs";
@@ -17,7 +17,7 @@ const RECONNECT_MS = { initial: 3000, max: 2 ** 31 - 1 };
  */
 
 /** @type {new () => SourceTarget} */
-const SourceEventTarget = /** @type {never} */ (EventTarget);
+const SourceEventTarget = /** @type {never} */ (globalThis.EventTarget ?? Object);
 
 /**
  * An EventSource that survives a lost network without a new request. For a URL that cannot be resumed, the instance is a native one
@@ -33,10 +33,11 @@ export class ReplayEventSource extends SourceEventTarget {
   #request;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
+  #transport;
 
   /**
    * @param {string | URL} url
-   * @param {{ withCredentials?: boolean }} [init]
+   * @param {{ withCredentials?: boolean, replayTransport?: import("./stream-handle.mjs").Transport }} [init]
    */
   constructor(url, init) {
     super();
@@ -51,6 +52,8 @@ export class ReplayEventSource extends SourceEventTarget {
       return /** @type {never} */ (Reflect.construct(NativeEventSource, [url, init], new.target));
     }
     this.#state.withCredentials = Boolean(init?.withCredentials);
+    this.#transport = init?.replayTransport;
+    randomId(); // throws without secure random numbers, which #connect would take for a network error
     this.#connect();
   }
 
@@ -102,7 +105,9 @@ export class ReplayEventSource extends SourceEventTarget {
     const { url, withCredentials, lastEventId } = this.#state;
     const headers = new Headers({ Accept: "text/event-stream" });
     if (lastEventId) headers.set("Last-Event-ID", String.fromCharCode(...new TextEncoder().encode(lastEventId)));
-    const response = await replayFetch(url, { headers, signal, cache: "no-store", credentials: withCredentials ? "include" : "same-origin" });
+    const credentials = withCredentials ? "include" : "same-origin";
+    const replayTransport = this.#transport;
+    const response = await replayFetch(url, { headers, signal, cache: "no-store", credentials, replayTransport });
     const isEventStream = /(^|,\s*)text\/event-stream\s*(;|$)/i.test(response.headers.get("content-type") ?? "");
     if (response.status !== 200 || !isEventStream || !response.body) return false;
 
@@ -111,7 +116,7 @@ export class ReplayEventSource extends SourceEventTarget {
     const body = response.body.getReader();
     this.#dispatch(new Event("open"), this.OPEN);
     for (let read = await body.read(); !read.done; read = await body.read()) {
-      const events = Array.from(parser.parse(read.value), ({ type, ...fields }) => new MessageEvent(type, { ...fields, origin }));
+      const events = Array.from(parser.parse(read.value), ({ type, ...fields }) => messageEvent(type, { ...fields, origin }));
       await Promise.all(events.map((event) => this.#dispatch(event, this.OPEN)));
     }
     return true;

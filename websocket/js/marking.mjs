@@ -1,5 +1,7 @@
 // Decides which requests get the ID that lets a node keep their responses.
 
+import { REACT_NATIVE } from "./aquifer.mjs";
+import { transport } from "./stream-handle.mjs";
 import { isCovered, isExcluded, isListed, reportUnlisted } from "./tag-paths.mjs";
 
 const STREAM_TYPES = /event-stream|ndjson|jsonl|json-seq|stream\+json/i;
@@ -14,6 +16,7 @@ const MAX_EXEMPTIONS = 1000;
 
 /** @type {Map<string, number>} Until when a URL gets no mark. One without a query covers all queries. */
 const exemptions = new Map();
+let warnedOfTransport = false;
 
 /** @param {string | URL} address */
 export function absoluteUrl(address) {
@@ -25,7 +28,8 @@ export function absoluteUrl(address) {
  * @param {boolean} [named] The request has a replayName, which needs no entry in data-paths.
  */
 export function mayMarkUrl(url, named = false) {
-  const foreign = globalThis.location && url.origin !== (globalThis.origin ?? location.origin); // they differ in a sandboxed frame
+  const inPage = globalThis.location && !REACT_NATIVE; // Expo Router sets a location
+  const foreign = inPage && url.origin !== (globalThis.origin ?? location.origin); // they differ in a sandboxed frame
   if (foreign || !/^https?:$/.test(url.protocol) || url.username) return false;
   if (named ? isExcluded(url.pathname) : !isCovered(url.pathname)) return false;
   if ([url.href, url.origin + url.pathname].some((key) => (exemptions.get(key) ?? 0) > Date.now())) return false;
@@ -39,15 +43,17 @@ export function mayMarkUrl(url, named = false) {
  * A request is ordinary if nothing shows that it is a chat: it may as well save a form, and so must fail as promptly as without a mark.
  *
  * @param {Request | string | URL} input
- * @param {RequestInit & { replayName?: string }} [init]
+ * @param {import("./replay-fetch.mjs").ReplayInit} [init]
  * @returns {{ url: URL, options: RequestInit, ordinary: boolean, body?: Request } | undefined} body holds the body of a Request.
  */
 export function requestToMark(input, init) {
   // A service worker may keep it for later, and recognizes it by its URL.
   if (globalThis.navigator?.onLine === false && !init?.replayName) return undefined;
+  if (!init?.replayTransport && !globalFetchStreams()) return undefined;
   try {
-    // Unlike instanceof, the tag also identifies a Request of another frame.
-    const request = Object.prototype.toString.call(input) === "[object Request]" ? /** @type {Request} */ (input) : undefined;
+    // The tag identifies a Request of another frame. React Native's has none.
+    const isRequest = input instanceof Request || Object.prototype.toString.call(input) === "[object Request]";
+    const request = isRequest ? /** @type {Request} */ (input) : undefined;
     const url = absoluteUrl(request?.url ?? String(input));
     url.hash = "";
     if (!mayMarkUrl(url, Boolean(init?.replayName))) return undefined;
@@ -66,6 +72,14 @@ export function requestToMark(input, init) {
   } catch {
     return undefined; // the native fetch reports invalid arguments
   }
+}
+
+/** Warns once if it may not. React Native's own fetch returns only whole responses, and Expo marks its replacement. */
+function globalFetchStreams() {
+  if (!REACT_NATIVE || Symbol.for("expo.builtin") in transport()) return true;
+  if (!warnedOfTransport) console.warn("Aquifer: to resume responses, pass the fetch of expo/fetch as replayTransport");
+  warnedOfTransport = true;
+  return false;
 }
 
 /**
@@ -121,10 +135,11 @@ function mergeOptions(request, init) {
 /** @param {RequestInit} options */
 function mayMarkOptions({ body, headers, integrity, keepalive, mode, signal }) {
   if (keepalive || integrity || mode === "no-cors") return false;
-  if (signal && (signal.aborted || !signal.throwIfAborted)) return false; // a polyfill lacks the method
+  const polyfilled = signal && !signal.throwIfAborted && !(signal instanceof AbortSignal); // fetch may reject it
+  if (signal?.aborted || polyfilled) return false;
   const streamed = "getReader" in Object(body) || Symbol.asyncIterator in Object(body);
   const readableOnce = typeof Object(headers).next === "function";
-  return !streamed && !readableOnce && "throwIfAborted" in AbortSignal.prototype; // Safari has it since 15.4
+  return !streamed && !readableOnce;
 }
 
 /** @param {Headers} headers */

@@ -1,7 +1,9 @@
 // Builds the Response that the page would have got directly.
 
+import { REACT_NATIVE } from "./aquifer.mjs";
+import { streamedResponse, throwIfAborted } from "./react-native.mjs";
 import { connectionLost } from "./resuming-reader.mjs";
-import { nativeFetch, STREAM_HEADER } from "./stream-handle.mjs";
+import { STREAM_HEADER, transport } from "./stream-handle.mjs";
 
 // A small body finishes, and frees the node's copy, even if the page never reads it.
 const READ_AHEAD_BYTES = 64 << 10;
@@ -38,10 +40,10 @@ export function pageResponse(reader, { response, kept }, url, init) {
   if (location && (init.redirect !== "manual" || globalThis.location)) return followRedirect(new URL(location, url), url, init);
   const body = response.body && bodyStream(chunks, reader, init.signal);
   // The constructor rejects some statuses that fetch returns with a body.
-  const built = new Response(body, { headers, status: status > 599 || [204, 205, 304].includes(status) ? 200 : status });
+  const built = streamedResponse(body, { headers, status: status > 599 || [204, 205, 304].includes(status) ? 200 : status });
   return withFields(built, { ...fields, status, ok: status < 300, statusText, redirected, type }, (error) => {
     // Chromium reports each failure of a built body as a TypeError, and Firefox as an AbortError.
-    init.signal?.throwIfAborted();
+    throwIfAborted(init.signal);
     throw error.name === "AbortError" ? (reader.error ?? error) : error;
   });
 }
@@ -95,14 +97,15 @@ function bodyStream(chunks, reader, signal) {
     cancel: () => reader.cancel(),
     async pull(controller) {
       const { value } = await chunks.read();
-      signal?.throwIfAborted();
+      throwIfAborted(signal);
       if (value) return controller.enqueue(new Uint8Array(value)); // it detaches the buffer, which may be shared
       if (reader.error) throw reader.error;
       controller.close();
       controller.byobRequest?.respond(0);
     },
   };
-  if (!globalThis.ReadableByteStreamController) Reflect.deleteProperty(source, "type"); // Safari
+  // Safari has no byte streams, and Expo's pass each chunk through a slow polyfill of structuredClone.
+  if (!globalThis.ReadableByteStreamController || REACT_NATIVE) Reflect.deleteProperty(source, "type");
   return new ReadableStream(source, { highWaterMark: 0 });
 }
 
@@ -121,5 +124,6 @@ async function followRedirect(target, url, init) {
   if (target.origin !== new URL(url).origin) {
     for (const name of ["authorization", "cookie", "proxy-authorization"]) headers.delete(name);
   }
-  return withFields(await nativeFetch(target.href, { ...init, method: "GET", body: null, headers }), { redirected: true });
+  const response = await transport(init)(target.href, { ...init, method: "GET", body: null, headers });
+  return withFields(response, { redirected: true });
 }

@@ -3,13 +3,15 @@
 import { withParameters } from "./aquifer.mjs";
 import { noteMissingEcho, noteUnmarked, requestToMark } from "./marking.mjs";
 import { pageResponse } from "./page-response.mjs";
+import { throwIfAborted } from "./react-native.mjs";
 import { ResumingReader } from "./resuming-reader.mjs";
-import { loadState, nativeFetch, StreamHandle } from "./stream-handle.mjs";
+import { loadState, StreamHandle, transport } from "./stream-handle.mjs";
 
 /**
  * The options of fetch. replayName stores the request in the tab for resumeAnswer, and leaving the page then does not cancel it.
+ * replayTransport replaces the global fetch, as with that of expo/fetch.
  *
- * @typedef {RequestInit & { replayName?: string }} ReplayInit
+ * @typedef {import("./stream-handle.mjs").TransportInit & { replayName?: string }} ReplayInit
  */
 
 /**
@@ -20,17 +22,18 @@ import { loadState, nativeFetch, StreamHandle } from "./stream-handle.mjs";
  * @returns {Promise<Response>}
  */
 export async function replayFetch(...args) {
+  const send = transport(args[1]);
   const request = requestToMark(...args);
-  if (!request) return noteUnmarked(await nativeFetch(...args));
+  if (!request) return noteUnmarked(await send(...args));
   const { url, options, ordinary, body } = request;
   if (body) options.body = (await body.blob()).slice(); // a slice adds no Content-Type
-  options.signal?.throwIfAborted();
+  throwIfAborted(options.signal);
 
   const handle = StreamHandle.create(url, options, args[1]?.replayName);
   const reader = new ResumingReader(handle, options.signal, ordinary);
   // A node of v0.10.0 would pass a second parameter on to the backend.
   const marked = withParameters(url, [`stream=${handle.state.id}${ordinary ? "&" : ""}`]);
-  const opened = await reader.open((signal) => nativeFetch(marked, { ...options, signal }));
+  const opened = await reader.open((signal) => send(marked, { ...options, signal }));
   if (!handle.isEchoedBy(opened.response)) noteMissingEcho(url, opened.response);
   return pageResponse(reader, opened, url.href, options);
 }
@@ -43,11 +46,11 @@ export async function replayFetch(...args) {
  * @returns {Promise<Response>}
  */
 export async function resumeAnswer(name, init = {}) {
-  init.signal?.throwIfAborted();
+  throwIfAborted(init.signal);
   const state = loadState(name);
   if (state) {
     const reader = new ResumingReader(new StreamHandle(state, init, name), init.signal);
-    const opened = await reader.open().catch(() => init.signal?.throwIfAborted());
+    const opened = await reader.open().catch(() => throwIfAborted(init.signal));
     if (opened) return pageResponse(reader, opened, state.url, init);
   }
   return new Response(null, { status: 204 });

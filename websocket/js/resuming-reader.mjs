@@ -1,6 +1,7 @@
 // Reads one response over as many connections as it takes. It never sends the request again.
 
 import { WAKE_EVENTS } from "./aquifer.mjs";
+import { abortReason, throwIfAborted } from "./react-native.mjs";
 import { ResumePolicy } from "./resume-policy.mjs";
 import { GATEWAY_ERROR, STREAM_HEADER } from "./stream-handle.mjs";
 
@@ -105,7 +106,7 @@ export class ResumingReader {
     this.#handle.cancel();
   }
 
-  #onAbort = () => this.cancel(this.#signal?.reason);
+  #onAbort = () => this.cancel(abortReason(this.#signal));
 
   // A browser lets the requests of a page in the back/forward cache finish, so one without a response, which may be saving a form, is
   // left alone.
@@ -281,7 +282,7 @@ export class ResumingReader {
    */
   async #race(promises, timeout) {
     const { signal } = this.#lifetime;
-    signal.throwIfAborted();
+    throwIfAborted(signal, this.error);
     if (timeout === 0) return undefined; // a hidden tab would delay a timer
     const start = Date.now();
     let expire = () => {};
@@ -301,7 +302,7 @@ export class ResumingReader {
     clearTimeout(timer);
     signal.removeEventListener("abort", expire);
     for (const type of STREAM_WAKE_EVENTS) globalThis.removeEventListener?.(type, wake, true);
-    signal.throwIfAborted();
+    throwIfAborted(signal, this.error);
     return result;
   }
 }

@@ -3,7 +3,7 @@
 import { randomId, SITE_FOLDER } from "./aquifer.mjs";
 import { hashSecret } from "./secret-hash.mjs";
 
-export const nativeFetch = globalThis.fetch;
+const nativeFetch = globalThis.fetch;
 export const STREAM_HEADER = "x-aqueduct-stream";
 // How long a node holds a response for a client that has vanished.
 export const HOLD_MS = 300_000;
@@ -13,6 +13,18 @@ export const GATEWAY_ERROR = -1;
 // How long a page may stay in the back/forward cache before its answer is cancelled.
 const CACHED_PAGE_SECONDS = 30;
 const STORAGE_PREFIX = "aquifer.answer.";
+
+/** @typedef {(url: string, init: never) => Promise<unknown>} Transport A fetch. Expo declares types of its own. */
+/** @typedef {RequestInit & { replayTransport?: Transport }} TransportInit */
+
+/**
+ * Returns the fetch that sends a request, its resumes and its cancellation.
+ *
+ * @param {TransportInit} [init]
+ */
+export function transport(init) {
+  return /** @type {typeof fetch} */ (init?.replayTransport ?? nativeFetch);
+}
 
 /**
  * What a tab stores of a named request.
@@ -40,6 +52,7 @@ export class StreamHandle {
   #pendingAt = null;
   /** @type {Record<string, string>} */
   #login;
+  #fetch;
 
   /**
    * @param {URL} url
@@ -56,13 +69,14 @@ export class StreamHandle {
 
   /**
    * @param {StreamState} state
-   * @param {RequestInit} init
+   * @param {TransportInit} init
    * @param {string} [name]
    */
-  constructor(state, { headers }, name) {
-    const authorization = new Headers(headers).get("authorization");
+  constructor(state, init, name) {
+    const authorization = new Headers(init.headers).get("authorization");
     this.state = state;
     this.#name = name;
+    this.#fetch = transport(init);
     this.#firstSecret = state.secrets[0];
     this.#login = authorization ? { authorization } : {}; // a front proxy may check it
   }
@@ -117,7 +131,8 @@ export class StreamHandle {
   dropEarlierRun({ headers }) {
     const node = headers.get(`${STREAM_HEADER}-node`);
     if (!node || !this.#pendingAt || node === this.#pendingAt) return;
-    new StreamHandle({ ...this.state, node: this.#pendingAt }, { headers: this.#login }).cancel();
+    const init = { headers: this.#login, replayTransport: this.#fetch };
+    new StreamHandle({ ...this.state, node: this.#pendingAt }, init).cancel();
     this.#turnToSecondNode();
   }
 
@@ -220,7 +235,8 @@ export class StreamHandle {
    */
   async #send({ href }, secret, init) {
     const headers = { ...this.#login, [`${STREAM_HEADER}-secret`]: secret };
-    const response = await nativeFetch(href, { ...init, headers, cache: "no-store", redirect: "manual" }).catch(() => undefined);
+    const send = this.#fetch; // a browser's fetch rejects another receiver
+    const response = await send(href, { ...init, headers, cache: "no-store", redirect: "manual" }).catch(() => undefined);
     if (!response || init.signal?.aborted) return undefined;
     // A service worker's offline response is a cached page with another URL, or one that it has built.
     const built = globalThis.navigator?.serviceWorker?.controller && response.status > 0 && !response.headers.has("date");

@@ -1,3 +1,4 @@
+import { abortReason, throwIfAborted } from "../../../websocket/js/react-native.mjs";
 import { AquiferError } from "./error.js";
 import { onAbort } from "./stream.js";
 
@@ -27,7 +28,7 @@ export class Backoff {
 
   /** Waits before the next request, or throws `error` if the time is up. */
   async wait(error: unknown): Promise<void> {
-    this.#signal?.throwIfAborted();
+    throwIfAborted(this.#signal);
     const now = performance.now();
     if (now - this.#lastStart >= HEALTHY_AFTER_MS) this.reset();
     if (this.#failures === 0) this.#deadline = now + this.#timeoutMs;
@@ -48,7 +49,7 @@ export function sleep(ms: number, signal: AbortSignal | undefined): Promise<void
     }, ms);
     const unlisten = onAbort(signal, () => {
       clearTimeout(timer);
-      reject(signal?.reason);
+      reject(abortReason(signal));
     });
   });
 }

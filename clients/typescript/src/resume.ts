@@ -1,3 +1,4 @@
+import { abortReason, streamedResponse } from "../../../websocket/js/react-native.mjs";
 import { Backoff } from "./backoff.js";
 import { AquiferError, isTransient } from "./error.js";
 import { chunks, endsWithin, onAbort } from "./stream.js";
@@ -41,7 +42,7 @@ export function resumable(source: Source, status: number): Response {
   headers.delete("Content-Encoding");
   const statusText = status === first.status ? first.statusText : "";
   const body = [204, 205, 304].includes(status) ? null : readable(source);
-  return Object.defineProperty(new Response(body, { status, statusText, headers }), "url", { value: first.url });
+  return Object.defineProperty(streamedResponse(body, { status, statusText, headers }), "url", { value: first.url });
 }
 
 function readable(source: Source): ReadableStream<Uint8Array> {
@@ -61,7 +62,7 @@ function readable(source: Source): ReadableStream<Uint8Array> {
     {
       start(controller) {
         unlisten = onAbort(source.signal, () => {
-          controller.error(source.signal?.reason);
+          controller.error(abortReason(source.signal));
           void abandon();
         });
       },

@@ -1,3 +1,4 @@
+import { randomUuid } from "../../../websocket/js/aquifer.mjs";
 import { Backoff } from "./backoff.js";
 import { checkStatus } from "./error.js";
 import { persist, resumable } from "./resume.js";
@@ -142,7 +143,7 @@ class UnfinishedCalls {
 
   async add(request: Request, body: Blob | null, key: string): Promise<void> {
     const count = request.headers.get("X-Stainless-Retry-Count");
-    if (count === null) return;
+    if (count === null || !crypto.subtle) return; // React Native lacks it
     const retry = await fingerprint(request, body, Number(count) + 1);
     this.#calls.push({ retry, key, expires: performance.now() + UNFINISHED_TTL_MS });
     if (this.#calls.length > MAX_UNFINISHED) this.#calls.shift();
@@ -151,9 +152,9 @@ class UnfinishedCalls {
   /** Returns the key of the call that `request` retries, or a new key. */
   async keyFor(request: Request, body: Blob | null): Promise<string> {
     const count = Number(request.headers.get("X-Stainless-Retry-Count"));
-    const retry = count > 0 ? await fingerprint(request, body, count) : undefined;
+    const retry = count > 0 && this.#calls.length > 0 ? await fingerprint(request, body, count) : undefined;
     const index = this.#calls.findIndex((call) => call.retry === retry && call.expires > performance.now());
-    return (index >= 0 && this.#calls.splice(index, 1)[0]?.key) || crypto.randomUUID();
+    return (index >= 0 && this.#calls.splice(index, 1)[0]?.key) || randomUuid();
   }
 }
 

@@ -55,7 +55,7 @@ export async function aquifer(args: string[], env: Record<string, string> = {}, 
 }
 
 /** Starts a WebSocket server, and a node with replay in front of it. The login is the cookie "sid". */
-export async function startSite(): Promise<{ site: string; backend: WebSocketServer }> {
+export async function startSite(): Promise<{ site: string; server: http.Server; backend: WebSocketServer }> {
   const server = http.createServer((_, response) => response.end());
   const backend = new WebSocketServer({ server });
   const url = await listen(server);
@@ -68,7 +68,7 @@ export async function startSite(): Promise<{ site: string; backend: WebSocketSer
   await once(free.close(), "close");
   const route = `{url: "${url}", listen: "${new URL(site).host}", replay: true, login_cookie: sid}`;
   await aquifer(["--config", "aquifer.yaml"], { AQUIFER_LISTEN: "127.0.0.1:0" }, `routes: {site: ${route}}\n`);
-  return { site, backend };
+  return { site, server, backend };
 }
 
 /** A request that the target has received. The test writes the response. */

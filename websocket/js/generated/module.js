@@ -31,6 +31,8 @@ var HAS_FALLBACK = /* @__PURE__ */ Symbol("has a fallback");
 var UNSENT = /* @__PURE__ */ Symbol("unsent");
 var SITE_OPTIONS = { maxBackoffMs: 4e3, maxPending: Number.MAX_SAFE_INTEGER, maxMessageBytes: 64 << 20 };
 var NativeWebSocket = globalThis.WebSocket;
+var REACT_NATIVE = globalThis.navigator?.product === "ReactNative";
+var NEEDS_CRYPTO = "Aquifer needs crypto.getRandomValues. In React Native, set it to the function of expo-crypto, or install and import react-native-get-random-values";
 var HEARTBEATS = [
   { "name": "Engine.IO", "opening": "^\\S*[?&]EIO=4\\b", "pingPattern": "^2$", "ping": "2", "pong": "3", "periodic": true },
   {
@@ -613,13 +615,14 @@ var Session = class {
     this.#clearTimer();
     const socket = this.#connection?.socket;
     this.#connection = null;
-    if (code === void 0) socket?.close();
-    else socket?.close(code);
+    if (code !== void 0) socket?.close(code);
+    else if (REACT_NATIVE) socket?.close(1001);
+    else socket?.close();
   }
 };
 var SocketEventTarget = (
   /** @type {never} */
-  EventTarget
+  globalThis.EventTarget ?? Object
 );
 var SocketBase = class _SocketBase extends SocketEventTarget {
   /** @readonly */
@@ -729,7 +732,8 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
   #readyState = this.CONNECTING;
   #protocol = "";
   /** @type {"blob" | "arraybuffer"} */
-  #binaryType = "blob";
+  #binaryType = REACT_NATIVE ? "arraybuffer" : "blob";
+  // its Blob cannot be built from bytes
   /** @type {Message[] | null} */
   #history = [];
   // waits for the first status connected, and is null after it
@@ -991,7 +995,7 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
       content.buffer
     );
     if (typeof data !== "string" && this.#binaryType === "blob") data = new Blob([data]);
-    this.dispatchEvent(new MessageEvent(type, { data, origin: this.#url.origin }));
+    this.dispatchEvent(messageEvent(type, { data, origin: this.#url.origin }));
   }
   /**
    * Handles the end of a connection, or a failed attempt. An exception ends the socket.
@@ -1314,6 +1318,9 @@ function closeEvent({ code, reason, wasClean }) {
   const fields = { code, reason, wasClean };
   return globalThis.CloseEvent ? new CloseEvent("close", fields) : Object.assign(new Event("close"), fields);
 }
+function messageEvent(type, fields) {
+  return globalThis.MessageEvent ? new MessageEvent(type, fields) : Object.assign(new Event(type), fields);
+}
 function closeOrLoss({ reason, code = 1005, error = "" }) {
   return reason === "backend_closed" && code !== 1006 ? new CloseError(code, error) : new Error(error ? `${reason}: ${error}` : reason);
 }
@@ -1369,8 +1376,8 @@ function browserKey() {
 }
 function siteUrl(address) {
   try {
-    const url = new URL(address, globalThis.document?.baseURI ?? globalThis.location?.href);
-    url.protocol = url.protocol.replace("http", "ws");
+    const { href } = new URL(String(address), globalThis.document?.baseURI ?? globalThis.location?.href);
+    const url = new URL(href.replace(/^http/, "ws"));
     if (/^wss?:$/.test(url.protocol) && !url.href.includes("#")) return url;
   } catch {
   }
@@ -1396,12 +1403,10 @@ function transmit(connection, command) {
   connection.socket?.send(command.relayed ? command.message.replace('"type":"command"', '"type":"relay"') : command.message);
 }
 function endpoint(address) {
-  const url = new URL(address, globalThis.location?.href);
+  const url = new URL(String(address), globalThis.location?.href);
   if (!/^(ws|http)s?:$/.test(url.protocol)) throw new TypeError(`url must be a ws, wss, http or https URL, got ${address}`);
-  url.protocol = url.protocol.replace("http", "ws");
-  url.hash = "";
-  if (url.pathname === "/") url.pathname = "/websocket";
-  return url;
+  const href = url.href.replace(/^http/, "ws").replace(/#.*/, "");
+  return new URL(href.replace(/^(\w+:\/\/[^/?]+)\/?(?=\?|$)/, "$1/websocket"));
 }
 function isAfter(a, b) {
   const [epochA = 0n, seqA = 0n] = a.split("-").map(BigInt);
@@ -1443,6 +1448,7 @@ function byteLength(text) {
   return new TextEncoder().encode(text).length;
 }
 function randomId() {
+  if (!globalThis.crypto?.getRandomValues) throw new TypeError(NEEDS_CRYPTO);
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 function randomUuid() {
@@ -1498,110 +1504,6 @@ var EventParser = class {
   }
 };
 
-// tag-paths.mjs
-var MAX_REPORTED = 20;
-var excluded = [];
-var listed = ["/"];
-var reported = /* @__PURE__ */ new Set();
-function isExcluded(pathname) {
-  return matches(excluded, pathname);
-}
-function isListed(pathname) {
-  return matches(listed ?? [], pathname);
-}
-function isCovered(pathname) {
-  return !isExcluded(pathname) && (!listed || isListed(pathname));
-}
-function reportUnlisted(kind, { host, pathname }) {
-  if (isCovered(pathname) || isExcluded(pathname) || host !== location.host) return;
-  if (reported.has(pathname) || reported.size >= MAX_REPORTED) return;
-  reported.add(pathname);
-  console.info(`Aquifer: the ${kind} at ${pathname} has no replay. List it in the script's data-paths, or in data-exclude to hide this.`);
-}
-function matches(paths, pathname) {
-  return paths.some((path) => `${pathname}/`.startsWith(path.replace(/\/?$/, "/")));
-}
-
-// marking.mjs
-var STREAM_TYPES = /event-stream|ndjson|jsonl|json-seq|stream\+json/i;
-var TEXT_TYPES = /json|text\/plain|urlencoded/i;
-var SIGNATURE_NAME = /signature|hmac|(^|[-_])sign?$|^(hdnts|__token__)$/i;
-var SIGNED_AUTHORIZATION = /signature=|^(\S*hmac\S*|AWS|Digest|Hawk|Nostr|SharedKey\w*) /i;
-var REQUEST_OPTIONS = ["cache", "credentials", "headers", "integrity", "keepalive", "method", "mode", "redirect", "referrer", "referrerPolicy", "signal"];
-var WITHOUT_NODE_MS = 6e4;
-var MAX_EXEMPTIONS = 1e3;
-var exemptions = /* @__PURE__ */ new Map();
-function absoluteUrl(address) {
-  return new URL(address, globalThis.document?.baseURI ?? globalThis.location?.href);
-}
-function mayMarkUrl(url, named = false) {
-  const foreign = globalThis.location && url.origin !== (globalThis.origin ?? location.origin);
-  if (foreign || !/^https?:$/.test(url.protocol) || url.username) return false;
-  if (named ? isExcluded(url.pathname) : !isCovered(url.pathname)) return false;
-  if ([url.href, url.origin + url.pathname].some((key) => (exemptions.get(key) ?? 0) > Date.now())) return false;
-  return ![...url.searchParams.keys()].some((name) => name === "aqueduct_stream" || SIGNATURE_NAME.test(name));
-}
-function requestToMark(input, init) {
-  if (globalThis.navigator?.onLine === false && !init?.replayName) return void 0;
-  try {
-    const request = Object.prototype.toString.call(input) === "[object Request]" ? (
-      /** @type {Request} */
-      input
-    ) : void 0;
-    const url = absoluteUrl(request?.url ?? String(input));
-    url.hash = "";
-    if (!mayMarkUrl(url, Boolean(init?.replayName))) return void 0;
-    const options = mergeOptions(request, init ?? {});
-    if (!mayMarkOptions(options)) return void 0;
-    const headers = new Headers(options.headers);
-    const method = options.method?.toUpperCase() ?? "GET";
-    const wantsStream = Boolean(init?.replayName) || STREAM_TYPES.test(headers.get("accept") ?? "");
-    if (isSigned(headers) || !(method === "POST" || method === "GET" && wantsStream)) return void 0;
-    const ordinary = !wantsStream && !isListed(url.pathname);
-    if (!request || method === "GET" || request.body === null || (options.body ?? null) !== null) return { url, options, ordinary };
-    if (!wantsStream && !TEXT_TYPES.test(headers.get("content-type") ?? "")) return void 0;
-    const body = new Request(request, { method, mode: "no-cors" });
-    return { url, options: { ...options, headers }, ordinary, body };
-  } catch {
-    return void 0;
-  }
-}
-function noteMissingEcho({ origin, pathname }, { status, redirected }) {
-  if (status > 0 && status < 500 && !redirected) exempt(origin + pathname, WITHOUT_NODE_MS);
-}
-function noteUnmarked(response) {
-  if (!globalThis.location || response.type !== "basic" || !response.ok) return response;
-  const { headers, url } = response;
-  if (url && STREAM_TYPES.test(headers.get("content-type") ?? "")) reportUnlisted("stream", new URL(url));
-  const control = headers.get("cache-control") ?? "";
-  const hasLifetime = /max-age/i.test(control) || headers.has("expires") || headers.has("last-modified");
-  if (hasLifetime && !/no-cache|no-store|max-age=0/i.test(control)) exempt(url, Number.POSITIVE_INFINITY);
-  return response;
-}
-function exempt(url, duration) {
-  exemptions.set(url, Date.now() + duration);
-  const [oldest = ""] = exemptions.keys();
-  if (exemptions.size > MAX_EXEMPTIONS) exemptions.delete(oldest);
-}
-function mergeOptions(request, init) {
-  const options = Object.fromEntries(request ? REQUEST_OPTIONS.map((name) => [name, request[name]]) : []);
-  for (const name of [...REQUEST_OPTIONS, "body", ...Object.keys(init)]) {
-    const value = Reflect.get(init, name);
-    if (value !== void 0) options[name] = value;
-  }
-  return options;
-}
-function mayMarkOptions({ body, headers, integrity, keepalive, mode, signal }) {
-  if (keepalive || integrity || mode === "no-cors") return false;
-  if (signal && (signal.aborted || !signal.throwIfAborted)) return false;
-  const streamed = "getReader" in Object(body) || Symbol.asyncIterator in Object(body);
-  const readableOnce = typeof Object(headers).next === "function";
-  return !streamed && !readableOnce && "throwIfAborted" in AbortSignal.prototype;
-}
-function isSigned(headers) {
-  return SIGNED_AUTHORIZATION.test(headers.get("authorization") ?? "") || [...headers.keys()].some((name) => SIGNATURE_NAME.test(name));
-}
-
 // secret-hash.mjs
 var PRIMES = firstPrimes(64);
 var INITIAL_HASH = PRIMES.slice(0, 8).map((prime) => Math.sqrt(prime) * 2 ** 32 | 0);
@@ -1644,6 +1546,12 @@ var CANCEL = { timeoutMs: 5e3, afterErrorMs: 1e3, afterMissMs: 200, retries: 3, 
 var GATEWAY_ERROR = -1;
 var CACHED_PAGE_SECONDS = 30;
 var STORAGE_PREFIX = "aquifer.answer.";
+function transport(init) {
+  return (
+    /** @type {typeof fetch} */
+    init?.replayTransport ?? nativeFetch
+  );
+}
 var StreamHandle = class _StreamHandle {
   static #unconfirmedCancellations = Promise.resolve();
   #name;
@@ -1657,6 +1565,7 @@ var StreamHandle = class _StreamHandle {
   #pendingAt = null;
   /** @type {Record<string, string>} */
   #login;
+  #fetch;
   /**
    * @param {URL} url
    * @param {RequestInit} init
@@ -1670,13 +1579,14 @@ var StreamHandle = class _StreamHandle {
   }
   /**
    * @param {StreamState} state
-   * @param {RequestInit} init
+   * @param {TransportInit} init
    * @param {string} [name]
    */
-  constructor(state, { headers }, name) {
-    const authorization = new Headers(headers).get("authorization");
+  constructor(state, init, name) {
+    const authorization = new Headers(init.headers).get("authorization");
     this.state = state;
     this.#name = name;
+    this.#fetch = transport(init);
     this.#firstSecret = state.secrets[0];
     this.#login = authorization ? { authorization } : {};
   }
@@ -1724,7 +1634,8 @@ var StreamHandle = class _StreamHandle {
   dropEarlierRun({ headers }) {
     const node = headers.get(`${STREAM_HEADER}-node`);
     if (!node || !this.#pendingAt || node === this.#pendingAt) return;
-    new _StreamHandle({ ...this.state, node: this.#pendingAt }, { headers: this.#login }).cancel();
+    const init = { headers: this.#login, replayTransport: this.#fetch };
+    new _StreamHandle({ ...this.state, node: this.#pendingAt }, init).cancel();
     this.#turnToSecondNode();
   }
   /** Reports whether a second node may have the request, and if so prepares to ask for it. */
@@ -1819,7 +1730,8 @@ var StreamHandle = class _StreamHandle {
    */
   async #send({ href }, secret, init) {
     const headers = { ...this.#login, [`${STREAM_HEADER}-secret`]: secret };
-    const response = await nativeFetch(href, { ...init, headers, cache: "no-store", redirect: "manual" }).catch(() => void 0);
+    const send = this.#fetch;
+    const response = await send(href, { ...init, headers, cache: "no-store", redirect: "manual" }).catch(() => void 0);
     if (!response || init.signal?.aborted) return void 0;
     const built = globalThis.navigator?.serviceWorker?.controller && response.status > 0 && !response.headers.has("date");
     return this.isEchoedBy(response) || response.url === href && !built ? response : void 0;
@@ -1840,6 +1752,164 @@ function storeState(name, state) {
     sessionStorage.setItem(STORAGE_PREFIX + name, JSON.stringify(state));
   } catch {
   }
+}
+
+// tag-paths.mjs
+var MAX_REPORTED = 20;
+var excluded = [];
+var listed = ["/"];
+var reported = /* @__PURE__ */ new Set();
+function isExcluded(pathname) {
+  return matches(excluded, pathname);
+}
+function isListed(pathname) {
+  return matches(listed ?? [], pathname);
+}
+function isCovered(pathname) {
+  return !isExcluded(pathname) && (!listed || isListed(pathname));
+}
+function reportUnlisted(kind, { host, pathname }) {
+  if (isCovered(pathname) || isExcluded(pathname) || host !== location.host) return;
+  if (reported.has(pathname) || reported.size >= MAX_REPORTED) return;
+  reported.add(pathname);
+  console.info(`Aquifer: the ${kind} at ${pathname} has no replay. List it in the script's data-paths, or in data-exclude to hide this.`);
+}
+function matches(paths, pathname) {
+  return paths.some((path) => `${pathname}/`.startsWith(path.replace(/\/?$/, "/")));
+}
+
+// marking.mjs
+var STREAM_TYPES = /event-stream|ndjson|jsonl|json-seq|stream\+json/i;
+var TEXT_TYPES = /json|text\/plain|urlencoded/i;
+var SIGNATURE_NAME = /signature|hmac|(^|[-_])sign?$|^(hdnts|__token__)$/i;
+var SIGNED_AUTHORIZATION = /signature=|^(\S*hmac\S*|AWS|Digest|Hawk|Nostr|SharedKey\w*) /i;
+var REQUEST_OPTIONS = ["cache", "credentials", "headers", "integrity", "keepalive", "method", "mode", "redirect", "referrer", "referrerPolicy", "signal"];
+var WITHOUT_NODE_MS = 6e4;
+var MAX_EXEMPTIONS = 1e3;
+var exemptions = /* @__PURE__ */ new Map();
+var warnedOfTransport = false;
+function absoluteUrl(address) {
+  return new URL(address, globalThis.document?.baseURI ?? globalThis.location?.href);
+}
+function mayMarkUrl(url, named = false) {
+  const inPage = globalThis.location && !REACT_NATIVE;
+  const foreign = inPage && url.origin !== (globalThis.origin ?? location.origin);
+  if (foreign || !/^https?:$/.test(url.protocol) || url.username) return false;
+  if (named ? isExcluded(url.pathname) : !isCovered(url.pathname)) return false;
+  if ([url.href, url.origin + url.pathname].some((key) => (exemptions.get(key) ?? 0) > Date.now())) return false;
+  return ![...url.searchParams.keys()].some((name) => name === "aqueduct_stream" || SIGNATURE_NAME.test(name));
+}
+function requestToMark(input, init) {
+  if (globalThis.navigator?.onLine === false && !init?.replayName) return void 0;
+  if (!init?.replayTransport && !globalFetchStreams()) return void 0;
+  try {
+    const isRequest = input instanceof Request || Object.prototype.toString.call(input) === "[object Request]";
+    const request = isRequest ? (
+      /** @type {Request} */
+      input
+    ) : void 0;
+    const url = absoluteUrl(request?.url ?? String(input));
+    url.hash = "";
+    if (!mayMarkUrl(url, Boolean(init?.replayName))) return void 0;
+    const options = mergeOptions(request, init ?? {});
+    if (!mayMarkOptions(options)) return void 0;
+    const headers = new Headers(options.headers);
+    const method = options.method?.toUpperCase() ?? "GET";
+    const wantsStream = Boolean(init?.replayName) || STREAM_TYPES.test(headers.get("accept") ?? "");
+    if (isSigned(headers) || !(method === "POST" || method === "GET" && wantsStream)) return void 0;
+    const ordinary = !wantsStream && !isListed(url.pathname);
+    if (!request || method === "GET" || request.body === null || (options.body ?? null) !== null) return { url, options, ordinary };
+    if (!wantsStream && !TEXT_TYPES.test(headers.get("content-type") ?? "")) return void 0;
+    const body = new Request(request, { method, mode: "no-cors" });
+    return { url, options: { ...options, headers }, ordinary, body };
+  } catch {
+    return void 0;
+  }
+}
+function globalFetchStreams() {
+  if (!REACT_NATIVE || /* @__PURE__ */ Symbol.for("expo.builtin") in transport()) return true;
+  if (!warnedOfTransport) console.warn("Aquifer: to resume responses, pass the fetch of expo/fetch as replayTransport");
+  warnedOfTransport = true;
+  return false;
+}
+function noteMissingEcho({ origin, pathname }, { status, redirected }) {
+  if (status > 0 && status < 500 && !redirected) exempt(origin + pathname, WITHOUT_NODE_MS);
+}
+function noteUnmarked(response) {
+  if (!globalThis.location || response.type !== "basic" || !response.ok) return response;
+  const { headers, url } = response;
+  if (url && STREAM_TYPES.test(headers.get("content-type") ?? "")) reportUnlisted("stream", new URL(url));
+  const control = headers.get("cache-control") ?? "";
+  const hasLifetime = /max-age/i.test(control) || headers.has("expires") || headers.has("last-modified");
+  if (hasLifetime && !/no-cache|no-store|max-age=0/i.test(control)) exempt(url, Number.POSITIVE_INFINITY);
+  return response;
+}
+function exempt(url, duration) {
+  exemptions.set(url, Date.now() + duration);
+  const [oldest = ""] = exemptions.keys();
+  if (exemptions.size > MAX_EXEMPTIONS) exemptions.delete(oldest);
+}
+function mergeOptions(request, init) {
+  const options = Object.fromEntries(request ? REQUEST_OPTIONS.map((name) => [name, request[name]]) : []);
+  for (const name of [...REQUEST_OPTIONS, "body", ...Object.keys(init)]) {
+    const value = Reflect.get(init, name);
+    if (value !== void 0) options[name] = value;
+  }
+  return options;
+}
+function mayMarkOptions({ body, headers, integrity, keepalive, mode, signal }) {
+  if (keepalive || integrity || mode === "no-cors") return false;
+  const polyfilled = signal && !signal.throwIfAborted && !(signal instanceof AbortSignal);
+  if (signal?.aborted || polyfilled) return false;
+  const streamed = "getReader" in Object(body) || Symbol.asyncIterator in Object(body);
+  const readableOnce = typeof Object(headers).next === "function";
+  return !streamed && !readableOnce;
+}
+function isSigned(headers) {
+  return SIGNED_AUTHORIZATION.test(headers.get("authorization") ?? "") || [...headers.keys()].some((name) => SIGNATURE_NAME.test(name));
+}
+
+// react-native.mjs
+function abortReason(signal, known) {
+  if (signal && "reason" in signal) return signal.reason;
+  return known ?? Object.assign(new Error("The operation was aborted."), { name: "AbortError" });
+}
+function throwIfAborted(signal, known) {
+  if (signal?.aborted) throw abortReason(signal, known);
+}
+function streamedResponse(stream, init) {
+  if (!stream || "body" in Response.prototype) return new Response(stream, init);
+  const bytes = async () => {
+    if (response.bodyUsed) throw new TypeError("the body has already been read");
+    Object.assign(response, { bodyUsed: true });
+    return readAll(response.body);
+  };
+  const clone = () => {
+    const [own, copy] = response.body.tee();
+    Object.assign(response, { body: own });
+    return streamedResponse(copy, init);
+  };
+  const response = Object.assign(new Response(null, init), {
+    body: stream,
+    bytes,
+    clone,
+    arrayBuffer: async () => (await bytes()).buffer,
+    blob: async () => new Blob([await bytes()], { type: response.headers.get("content-type") ?? "" }),
+    text: async () => new TextDecoder().decode(await bytes())
+  });
+  return response;
+}
+async function readAll(stream) {
+  const reader = stream.getReader();
+  const chunks = [];
+  for (let next = await reader.read(); !next.done; next = await reader.read()) chunks.push(next.value);
+  const all = new Uint8Array(chunks.reduce((length, chunk) => length + chunk.length, 0));
+  let offset = 0;
+  for (const chunk of chunks) {
+    all.set(chunk, offset);
+    offset += chunk.length;
+  }
+  return all;
 }
 
 // resume-policy.mjs
@@ -2006,7 +2076,7 @@ var ResumingReader = class _ResumingReader {
     this.#handle.forget();
     this.#handle.cancel();
   }
-  #onAbort = () => this.cancel(this.#signal?.reason);
+  #onAbort = () => this.cancel(abortReason(this.#signal));
   // A browser lets the requests of a page in the back/forward cache finish, so one without a response, which may be saving a form, is
   // left alone.
   #onPageHide = ({ persisted }) => {
@@ -2166,7 +2236,7 @@ var ResumingReader = class _ResumingReader {
    */
   async #race(promises, timeout) {
     const { signal } = this.#lifetime;
-    signal.throwIfAborted();
+    throwIfAborted(signal, this.error);
     if (timeout === 0) return void 0;
     const start = Date.now();
     let expire = () => {
@@ -2186,7 +2256,7 @@ var ResumingReader = class _ResumingReader {
     clearTimeout(timer);
     signal.removeEventListener("abort", expire);
     for (const type of STREAM_WAKE_EVENTS) globalThis.removeEventListener?.(type, wake, true);
-    signal.throwIfAborted();
+    throwIfAborted(signal, this.error);
     return result;
   }
 };
@@ -2221,9 +2291,9 @@ function pageResponse(reader, { response, kept }, url, init) {
   const location2 = original && status >= 301 && status <= 303 && headers.get("location");
   if (location2 && (init.redirect !== "manual" || globalThis.location)) return followRedirect(new URL(location2, url), url, init);
   const body = response.body && bodyStream(chunks, reader, init.signal);
-  const built = new Response(body, { headers, status: status > 599 || [204, 205, 304].includes(status) ? 200 : status });
+  const built = streamedResponse(body, { headers, status: status > 599 || [204, 205, 304].includes(status) ? 200 : status });
   return withFields(built, { ...fields, status, ok: status < 300, statusText, redirected, type }, (error) => {
-    init.signal?.throwIfAborted();
+    throwIfAborted(init.signal);
     throw error.name === "AbortError" ? reader.error ?? error : error;
   });
 }
@@ -2253,14 +2323,14 @@ function bodyStream(chunks, reader, signal) {
     cancel: () => reader.cancel(),
     async pull(controller) {
       const { value } = await chunks.read();
-      signal?.throwIfAborted();
+      throwIfAborted(signal);
       if (value) return controller.enqueue(new Uint8Array(value));
       if (reader.error) throw reader.error;
       controller.close();
       controller.byobRequest?.respond(0);
     }
   };
-  if (!globalThis.ReadableByteStreamController) Reflect.deleteProperty(source, "type");
+  if (!globalThis.ReadableByteStreamController || REACT_NATIVE) Reflect.deleteProperty(source, "type");
   return new ReadableStream(source, { highWaterMark: 0 });
 }
 async function followRedirect(target, url, init) {
@@ -2271,29 +2341,31 @@ async function followRedirect(target, url, init) {
   if (target.origin !== new URL(url).origin) {
     for (const name of ["authorization", "cookie", "proxy-authorization"]) headers.delete(name);
   }
-  return withFields(await nativeFetch(target.href, { ...init, method: "GET", body: null, headers }), { redirected: true });
+  const response = await transport(init)(target.href, { ...init, method: "GET", body: null, headers });
+  return withFields(response, { redirected: true });
 }
 
 // replay-fetch.mjs
 async function replayFetch(...args) {
+  const send = transport(args[1]);
   const request = requestToMark(...args);
-  if (!request) return noteUnmarked(await nativeFetch(...args));
+  if (!request) return noteUnmarked(await send(...args));
   const { url, options, ordinary, body } = request;
   if (body) options.body = (await body.blob()).slice();
-  options.signal?.throwIfAborted();
+  throwIfAborted(options.signal);
   const handle = StreamHandle.create(url, options, args[1]?.replayName);
   const reader = new ResumingReader(handle, options.signal, ordinary);
   const marked = withParameters(url, [`stream=${handle.state.id}${ordinary ? "&" : ""}`]);
-  const opened = await reader.open((signal) => nativeFetch(marked, { ...options, signal }));
+  const opened = await reader.open((signal) => send(marked, { ...options, signal }));
   if (!handle.isEchoedBy(opened.response)) noteMissingEcho(url, opened.response);
   return pageResponse(reader, opened, url.href, options);
 }
 async function resumeAnswer(name, init = {}) {
-  init.signal?.throwIfAborted();
+  throwIfAborted(init.signal);
   const state = loadState(name);
   if (state) {
     const reader = new ResumingReader(new StreamHandle(state, init, name), init.signal);
-    const opened = await reader.open().catch(() => init.signal?.throwIfAborted());
+    const opened = await reader.open().catch(() => throwIfAborted(init.signal));
     if (opened) return pageResponse(reader, opened, state.url, init);
   }
   return new Response(null, { status: 204 });
@@ -2304,7 +2376,7 @@ var NativeEventSource = globalThis.EventSource;
 var RECONNECT_MS = { initial: 3e3, max: 2 ** 31 - 1 };
 var SourceEventTarget = (
   /** @type {never} */
-  EventTarget
+  globalThis.EventTarget ?? Object
 );
 var ReplayEventSource = class _ReplayEventSource extends SourceEventTarget {
   /** @readonly */
@@ -2327,9 +2399,10 @@ var ReplayEventSource = class _ReplayEventSource extends SourceEventTarget {
   #request;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
+  #transport;
   /**
    * @param {string | URL} url
-   * @param {{ withCredentials?: boolean }} [init]
+   * @param {{ withCredentials?: boolean, replayTransport?: import("./stream-handle.mjs").Transport }} [init]
    */
   constructor(url, init) {
     super();
@@ -2346,6 +2419,8 @@ var ReplayEventSource = class _ReplayEventSource extends SourceEventTarget {
       );
     }
     this.#state.withCredentials = Boolean(init?.withCredentials);
+    this.#transport = init?.replayTransport;
+    randomId();
     this.#connect();
   }
   get [Symbol.toStringTag]() {
@@ -2417,7 +2492,9 @@ var ReplayEventSource = class _ReplayEventSource extends SourceEventTarget {
     const { url, withCredentials, lastEventId } = this.#state;
     const headers = new Headers({ Accept: "text/event-stream" });
     if (lastEventId) headers.set("Last-Event-ID", String.fromCharCode(...new TextEncoder().encode(lastEventId)));
-    const response = await replayFetch(url, { headers, signal, cache: "no-store", credentials: withCredentials ? "include" : "same-origin" });
+    const credentials = withCredentials ? "include" : "same-origin";
+    const replayTransport = this.#transport;
+    const response = await replayFetch(url, { headers, signal, cache: "no-store", credentials, replayTransport });
     const isEventStream = /(^|,\s*)text\/event-stream\s*(;|$)/i.test(response.headers.get("content-type") ?? "");
     if (response.status !== 200 || !isEventStream || !response.body) return false;
     const { origin } = new URL(response.url || url);
@@ -2425,7 +2502,7 @@ var ReplayEventSource = class _ReplayEventSource extends SourceEventTarget {
     const body = response.body.getReader();
     this.#dispatch(new Event("open"), this.OPEN);
     for (let read = await body.read(); !read.done; read = await body.read()) {
-      const events = Array.from(parser.parse(read.value), ({ type, ...fields }) => new MessageEvent(type, { ...fields, origin }));
+      const events = Array.from(parser.parse(read.value), ({ type, ...fields }) => messageEvent(type, { ...fields, origin }));
       await Promise.all(events.map((event) => this.#dispatch(event, this.OPEN)));
     }
     return true;
@@ -2452,6 +2529,7 @@ export {
   MIN_ATTEMPTS,
   NativeWebSocket,
   NoSessionError,
+  REACT_NATIVE,
   RefusedError,
   ReplayEventSource,
   ResumingWebSocket,
@@ -2466,9 +2544,11 @@ export {
   WAKE_EVENTS,
   closeEvent,
   eventHandler,
+  messageEvent,
   protocolList,
   queueTask,
   randomId,
+  randomUuid,
   rawMessage,
   rawPayload,
   replayFetch,

@@ -8,21 +8,22 @@ var SUCCESSOR_MS={limit:3e3,forwarding:250};var PROBE_TIMEOUT_MS=5e3;var SCRIPT_
 globalThis.document?.querySelector?.(`script[src*="${SCRIPT_PATH}"]`));var SITE_FOLDER=siteFolder();var UNLOAD_EVENTS=["beforeunload","pagehide"];var SLEEP_MS=45e3;
 var MIN_ATTEMPTS=5;var ABNORMAL_CLOSURE={code:1006,reason:"",wasClean:false};var NEEDS_REPLAY="its route needs replay: true, or aquifer proxy --replay";var AT_SITE=Symbol(
 "at a site");var HAS_FALLBACK=Symbol("has a fallback");var UNSENT=Symbol("unsent");var SITE_OPTIONS={maxBackoffMs:4e3,maxPending:Number.MAX_SAFE_INTEGER,maxMessageBytes:64<<
-20};var NativeWebSocket=globalThis.WebSocket;var HEARTBEATS=[{"name":"Engine.IO","opening":"^\\S*[?&]EIO=4\\b","pingPattern":"^2$","ping":"2","pong":"3","period\
-ic":true},{"name":"ActionCable","opening":"^\\S* actioncable-v1-(ext-)?json","pingPattern":'^\\{"type": ?"ping"',"ping":'{"type":"ping"}',"periodic":true},{"nam\
-e":"tRPC","opening":'\\n>PING\\n<PONG$|\\n<PING\\n>PONG$|\\n>\\[?\\{("id":\\d+,)?"method":"(query|mutation|subscription|connectionParams)"',"pingPattern":"^PING\
-$","ping":"PING","pong":"PONG"},{"name":"SignalR","opening":'\\n>\\{"protocol":"json",.*\\x1e\\n<|\\n<\\{\\}\\x1e\\n>\\{"protocol":"json",',"pingPattern":'^\\{"t\
-ype":6\\}\\x1e$',"ping":'{"type":6}',"periodic":true,"mutual":true},{"name":"SignalR with MessagePack, and Blazor","opening":'\\n>\\{"protocol":"(messagepack|bla\
-zorpack)",.*\\x1e\\n<',"pingPattern":"^ApEG$","ping":"ApEG","periodic":true,"mutual":true,"binary":true}];var OPENING={messages:2,characters:100};var STAND_IN_MS={
-firstInterval:4400,jitter:250,ping:1e3,pong:700};var DEFAULTS={minBackoffMs:250,maxBackoffMs:3e4,handshakeTimeoutMs:15e3,confirmTimeoutMs:6e4,maxPending:1024,maxMessageBytes:1<<
-20};var GapError=class extends Error{name="GapError";constructor(after,{oldest=START,newest=START}){super(`replay gap: cannot resume after ${after}, the transcr\
-ipt ${newest===START?"is empty":`holds ${oldest} to ${newest}`}`);this.after=after;this.oldest=oldest;this.newest=newest}};var CloseError=class extends Error{name="\
-CloseError";constructor(code,reason){super(`closed with code ${code}${reason?`: ${reason}`:""}`);this.code=code;this.reason=reason}};var NoSessionError=class extends Error{};
-var NoNodeError=class extends NoSessionError{constructor(evidence){super(`${evidence}: ${NEEDS_REPLAY}`)}};var HandshakeError=class extends Error{name="Handshak\
-eError";constructor(status){super(`handshake rejected with status ${status}`);this.status=status}};var RefusedError=class extends Error{name="RefusedError";constructor(status){
-super(`the backend refused the connection with status ${status}`);this.status=status}};function rawPayload(message){if(typeof message==="string")return{$text:message};
-return{$binary:toBase64(message)}}function rawMessage(payload){const{$text,$binary}=payload??{};const wrapped=Object.keys(payload??{}).length===1;if(wrapped&&typeof $binary===
-"string")return fromBase64($binary);return wrapped&&typeof $text==="string"?$text:JSON.stringify(payload)}var Session=class{#options;#hasConfirmTimeout;#atSite;#url;#protocol;#createSocket;#cursor;#pending=new Map;#reported=new Set;#run=null;#connection=null;#timer;#tasks=[];#busy=false;#handling=null;constructor(options){
+20};var NativeWebSocket=globalThis.WebSocket;var REACT_NATIVE=globalThis.navigator?.product==="ReactNative";var NEEDS_CRYPTO="Aquifer needs crypto.getRandomValu\
+es. In React Native, set it to the function of expo-crypto, or install and import react-native-get-random-values";var HEARTBEATS=[{"name":"Engine.IO","opening":"\
+^\\S*[?&]EIO=4\\b","pingPattern":"^2$","ping":"2","pong":"3","periodic":true},{"name":"ActionCable","opening":"^\\S* actioncable-v1-(ext-)?json","pingPattern":'\
+^\\{"type": ?"ping"',"ping":'{"type":"ping"}',"periodic":true},{"name":"tRPC","opening":'\\n>PING\\n<PONG$|\\n<PING\\n>PONG$|\\n>\\[?\\{("id":\\d+,)?"method":"(query|mu\
+tation|subscription|connectionParams)"',"pingPattern":"^PING$","ping":"PING","pong":"PONG"},{"name":"SignalR","opening":'\\n>\\{"protocol":"json",.*\\x1e\\n<|\\n<\\{\\\
+}\\x1e\\n>\\{"protocol":"json",',"pingPattern":'^\\{"type":6\\}\\x1e$',"ping":'{"type":6}',"periodic":true,"mutual":true},{"name":"SignalR with MessagePack, an\
+d Blazor","opening":'\\n>\\{"protocol":"(messagepack|blazorpack)",.*\\x1e\\n<',"pingPattern":"^ApEG$","ping":"ApEG","periodic":true,"mutual":true,"binary":true}];
+var OPENING={messages:2,characters:100};var STAND_IN_MS={firstInterval:4400,jitter:250,ping:1e3,pong:700};var DEFAULTS={minBackoffMs:250,maxBackoffMs:3e4,handshakeTimeoutMs:15e3,
+confirmTimeoutMs:6e4,maxPending:1024,maxMessageBytes:1<<20};var GapError=class extends Error{name="GapError";constructor(after,{oldest=START,newest=START}){super(
+`replay gap: cannot resume after ${after}, the transcript ${newest===START?"is empty":`holds ${oldest} to ${newest}`}`);this.after=after;this.oldest=oldest;this.
+newest=newest}};var CloseError=class extends Error{name="CloseError";constructor(code,reason){super(`closed with code ${code}${reason?`: ${reason}`:""}`);this.code=
+code;this.reason=reason}};var NoSessionError=class extends Error{};var NoNodeError=class extends NoSessionError{constructor(evidence){super(`${evidence}: ${NEEDS_REPLAY}`)}};
+var HandshakeError=class extends Error{name="HandshakeError";constructor(status){super(`handshake rejected with status ${status}`);this.status=status}};var RefusedError=class extends Error{name="\
+RefusedError";constructor(status){super(`the backend refused the connection with status ${status}`);this.status=status}};function rawPayload(message){if(typeof message===
+"string")return{$text:message};return{$binary:toBase64(message)}}function rawMessage(payload){const{$text,$binary}=payload??{};const wrapped=Object.keys(payload??
+{}).length===1;if(wrapped&&typeof $binary==="string")return fromBase64($binary);return wrapped&&typeof $text==="string"?$text:JSON.stringify(payload)}var Session=class{#options;#hasConfirmTimeout;#atSite;#url;#protocol;#createSocket;#cursor;#pending=new Map;#reported=new Set;#run=null;#connection=null;#timer;#tasks=[];#busy=false;#handling=null;constructor(options){
 this.#options={...DEFAULTS,...options};for(const name of Object.keys(DEFAULTS)){const value=options[name]??DEFAULTS[name];this.#options[name]=value;if(!Number.isFinite(
 value)||value<=0)throw new RangeError(`${name} must be a positive number, got ${value}`)}this.#hasConfirmTimeout=Boolean(options.confirmTimeoutMs);this.#atSite=
 options[AT_SITE];if(this.#atSite)this.#atSite.retryNow=()=>this.#onWake({type:"online"});checkId("sessionId",options.sessionId);this.#cursor=options.after??START;
@@ -89,7 +90,8 @@ Date.now(),0),()=>this.#connect(run))}})};#expireIn(connection,ms,what){this.#se
 this.#clearTimer();const expire=()=>{if(this.#timer===timer)callback()};const timer=setTimeout(()=>this.#enqueue(expire),Math.min(ms,2**31-1));if(this.#atSite?.
 onlyClosing)Object(timer).unref?.();this.#timer=timer}#clearTimer(){clearTimeout(this.#timer);this.#timer=void 0}#finish(code){const run=this.#run;this.#run=null;
 for(const type of WAKE_EVENTS)globalThis.removeEventListener?.(type,this.#onWake,true);this.#disconnect(code);return run}#disconnect(code){this.#clearTimer();const socket=this.#connection?.
-socket;this.#connection=null;if(code===void 0)socket?.close();else socket?.close(code)}};var SocketEventTarget=EventTarget;var SocketBase=class _SocketBase extends SocketEventTarget{static CONNECTING=0;static OPEN=1;static CLOSING=2;static CLOSED=3;get CONNECTING(){
+socket;this.#connection=null;if(code!==void 0)socket?.close(code);else if(REACT_NATIVE)socket?.close(1001);else socket?.close()}};var SocketEventTarget=globalThis.
+EventTarget??Object;var SocketBase=class _SocketBase extends SocketEventTarget{static CONNECTING=0;static OPEN=1;static CLOSING=2;static CLOSED=3;get CONNECTING(){
 return _SocketBase.CONNECTING}get OPEN(){return _SocketBase.OPEN}get CLOSING(){return _SocketBase.CLOSING}get CLOSED(){return _SocketBase.CLOSED}get onopen(){return eventHandler(
 this,"open")}set onopen(handler){setEventHandler(this,"open",handler)}get onmessage(){return eventHandler(this,"message")}set onmessage(handler){setEventHandler(
 this,"message",handler)}get onsent(){return eventHandler(this,"sent")}set onsent(handler){setEventHandler(this,"sent",handler)}get onerror(){return eventHandler(
@@ -98,8 +100,8 @@ this,"error")}set onerror(handler){setEventHandler(this,"error",handler)}get onc
 const handler=typeof value==="function"?value:null;eventHandlers.set(target,{...eventHandlers.get(target),[type]:handler});if(handler)EventTarget.prototype.addEventListener.
 call(target,type,callEventHandler);else EventTarget.prototype.removeEventListener.call(target,type,callEventHandler)}function callEventHandler(event){eventHandler(
 this,event.type)?.call(this,event)}var ResumingWebSocket=class _ResumingWebSocket extends SocketBase{static#closedOffline=new Set;#url;#named;#hasFallback;#unsent;#session;#probe;#site={
-expendable:false,onlyClosing:false,onData:()=>this.#standIn?.nodeResponded()};#standIn;#socket;#online=false;#mayUnload=false;#readyState=this.CONNECTING;#protocol="";#binaryType="\
-blob";#history=[];#idPrefix=`${randomId()}-`;#sendCount=0;#unconfirmed=new Map;#bufferedAmount=0;#reading=null;#closing=null;#successors=[];#closeQueued=false;#ended=false;#rejection=null;#outage=null;constructor(url,protocols,options){
+expendable:false,onlyClosing:false,onData:()=>this.#standIn?.nodeResponded()};#standIn;#socket;#online=false;#mayUnload=false;#readyState=this.CONNECTING;#protocol="";#binaryType=REACT_NATIVE?
+"arraybuffer":"blob";#history=[];#idPrefix=`${randomId()}-`;#sendCount=0;#unconfirmed=new Map;#bufferedAmount=0;#reading=null;#closing=null;#successors=[];#closeQueued=false;#ended=false;#rejection=null;#outage=null;constructor(url,protocols,options){
 super();const hasProtocols=typeof protocols==="string"||Symbol.iterator in Object(protocols);const all={...hasProtocols?{protocols}:protocols,...options};const{
 session,sent,token=""}=all;const subprotocols=protocolList(all.protocols??[]);this.#url=siteUrl(url);if(session!==void 0)checkId("session",session);this.#named=
 session!==void 0;this.#hasFallback=this.#site.expendable=HAS_FALLBACK in all;this.#unsent=all[UNSENT];this.#probe=all.createSocket?null:new RefusalProbe(this.#url);
@@ -138,7 +140,7 @@ this.CONNECTING)return;this.#readyState=this.OPEN;this.#protocol=protocol;this.d
 message)}#queueMessage({type,message_id,payload}){if(type!=="event"&&message_id?.startsWith(this.#idPrefix))return;const text=payload;const content=/^\s*\{\s*"\$(text|binary)"/.
 test(text)?rawMessage(JSON.parse(text)):text;queueTask(()=>{if(type!=="event")this.#dispatchMessage("sent",content);else if(!this.#standIn?.absorbsReceived(content))
 this.#dispatchMessage("message",content)})}#dispatchMessage(type,content){if(this.#readyState!==this.OPEN)return;let data=typeof content==="string"?content:content.
-buffer;if(typeof data!=="string"&&this.#binaryType==="blob")data=new Blob([data]);this.dispatchEvent(new MessageEvent(type,{data,origin:this.#url.origin}))}#disconnected(cause){
+buffer;if(typeof data!=="string"&&this.#binaryType==="blob")data=new Blob([data]);this.dispatchEvent(messageEvent(type,{data,origin:this.#url.origin}))}#disconnected(cause){
 const code=cause instanceof CloseError?cause.code:0;if(code>=3e3&&code===this.#closing?.code)throw cause;const mayBeRefusal=this.#outage&&(code===1006||cause instanceof
 NoNodeError);this.#online=false;this.#standIn?.disconnected();this.#checkPatience(cause);if(mayBeRefusal)this.#probe?.handshakeFailed();else this.#probe?.reset();
 for(const start of this.#successors.splice(0))start();this.#continueClosing()}#checkPatience(cause){const reachedSite=cause instanceof CloseError?cause.code===1012||
@@ -190,41 +192,81 @@ include",redirect:"manual",signal:AbortSignal.timeout(PROBE_TIMEOUT_MS)});await 
 302,fromNode:response.headers.has("X-Aquifer-Replay")}}catch{}return void 0}function withParameters({href},parameters){return`${href}${href.includes("?")?"&":"?"}\
 aqueduct_${parameters.join("&aqueduct_")}`}function siteFolder(){const{origin,pathname}=new URL(SCRIPT_TAG.src||"about:blank");return origin===globalThis.location?.
 origin&&pathname.endsWith(SCRIPT_PATH)?pathname.slice(0,-SCRIPT_PATH.length):""}function closeEvent({code,reason,wasClean}){const fields={code,reason,wasClean};
-return globalThis.CloseEvent?new CloseEvent("close",fields):Object.assign(new Event("close"),fields)}function closeOrLoss({reason,code=1005,error=""}){return reason===
-"backend_closed"&&code!==1006?new CloseError(code,error):new Error(error?`${reason}: ${error}`:reason)}function outgoing(data){const tag=Object.prototype.toString.
-call(data);if(tag==="[object Blob]"||tag==="[object File]"){const blob=data;return{size:blob.size,payload:Promise.resolve(blob.arrayBuffer()).then(buffer=>rawPayload(
-new Uint8Array(buffer)))}}if(tag.endsWith("ArrayBuffer]"))return outgoing(new Uint8Array(data));if(ArrayBuffer.isView(data)){return{size:data.byteLength,payload:rawPayload(
-new Uint8Array(data.buffer,data.byteOffset,data.byteLength))}}const text=String(data).replace(/\p{Surrogate}/gu,"\uFFFD");return{size:byteLength(text),payload:rawPayload(
-text)}}function parseKeepingPayload(text){const name=',"payload":';const start=text.indexOf(name);if(start<0)return JSON.parse(text);const tail=/,"generation":\d+\}$/.
+return globalThis.CloseEvent?new CloseEvent("close",fields):Object.assign(new Event("close"),fields)}function messageEvent(type,fields){return globalThis.MessageEvent?
+new MessageEvent(type,fields):Object.assign(new Event(type),fields)}function closeOrLoss({reason,code=1005,error=""}){return reason==="backend_closed"&&code!==1006?
+new CloseError(code,error):new Error(error?`${reason}: ${error}`:reason)}function outgoing(data){const tag=Object.prototype.toString.call(data);if(tag==="[objec\
+t Blob]"||tag==="[object File]"){const blob=data;return{size:blob.size,payload:Promise.resolve(blob.arrayBuffer()).then(buffer=>rawPayload(new Uint8Array(buffer)))}}
+if(tag.endsWith("ArrayBuffer]"))return outgoing(new Uint8Array(data));if(ArrayBuffer.isView(data)){return{size:data.byteLength,payload:rawPayload(new Uint8Array(
+data.buffer,data.byteOffset,data.byteLength))}}const text=String(data).replace(/\p{Surrogate}/gu,"\uFFFD");return{size:byteLength(text),payload:rawPayload(text)}}
+function parseKeepingPayload(text){const name=',"payload":';const start=text.indexOf(name);if(start<0)return JSON.parse(text);const tail=/,"generation":\d+\}$/.
 exec(text.slice(-40))?.[0]??"}";return{...JSON.parse(text.slice(0,start)+tail),payload:text.slice(start+name.length,-tail.length)}}var queuedTasks=[];var taskChannel;
 function queueTask(task){const{setImmediate}=globalThis;if(setImmediate)return setImmediate(task);if(!taskChannel){taskChannel=new MessageChannel;taskChannel.port1.
 onmessage=()=>queuedTasks.shift()?.()}queuedTasks.push(task);taskChannel.port2.postMessage(null)}function browserKey(){const name="aquifer.client_key";try{if(!localStorage.
-getItem(name))localStorage.setItem(name,randomId());return localStorage.getItem(name)}catch{return""}}function siteUrl(address){try{const url=new URL(address,globalThis.
-document?.baseURI??globalThis.location?.href);url.protocol=url.protocol.replace("http","ws");if(/^wss?:$/.test(url.protocol)&&!url.href.includes("#"))return url}catch{}
-throw new DOMException(`url must be a ws, wss, http or https URL without a fragment, got ${address}`,"SyntaxError")}function protocolList(protocols){const list=typeof protocols===
-"string"?[protocols]:Array.from(protocols,String);if(new Set(list).size<list.length||!list.every(name=>/^[\w!#$%&'*+.^`|~-]+$/.test(name))){throw new DOMException(
-`protocols must be distinct HTTP tokens, got ${JSON.stringify(list)}`,"SyntaxError")}return list}function socketFactory(options,standard){if(options.createSocket)
-return options.createSocket;const replaced=standard===ResumingWebSocket||standard?.prototype instanceof ResumingWebSocket;const Socket=options.WebSocket??(replaced?
-NativeWebSocket:standard);if(!Socket)throw new TypeError("this runtime has no WebSocket: pass a constructor as the option WebSocket");return(url,protocol)=>new Socket(
+getItem(name))localStorage.setItem(name,randomId());return localStorage.getItem(name)}catch{return""}}function siteUrl(address){try{const{href}=new URL(String(address),
+globalThis.document?.baseURI??globalThis.location?.href);const url=new URL(href.replace(/^http/,"ws"));if(/^wss?:$/.test(url.protocol)&&!url.href.includes("#"))
+return url}catch{}throw new DOMException(`url must be a ws, wss, http or https URL without a fragment, got ${address}`,"SyntaxError")}function protocolList(protocols){
+const list=typeof protocols==="string"?[protocols]:Array.from(protocols,String);if(new Set(list).size<list.length||!list.every(name=>/^[\w!#$%&'*+.^`|~-]+$/.test(
+name))){throw new DOMException(`protocols must be distinct HTTP tokens, got ${JSON.stringify(list)}`,"SyntaxError")}return list}function socketFactory(options,standard){
+if(options.createSocket)return options.createSocket;const replaced=standard===ResumingWebSocket||standard?.prototype instanceof ResumingWebSocket;const Socket=options.
+WebSocket??(replaced?NativeWebSocket:standard);if(!Socket)throw new TypeError("this runtime has no WebSocket: pass a constructor as the option WebSocket");return(url,protocol)=>new Socket(
 url,protocol)}function transmit(connection,command){command.firstSentOn??=connection;command.relayed=connection.unrecorded===true;connection.socket?.send(command.
-relayed?command.message.replace('"type":"command"','"type":"relay"'):command.message)}function endpoint(address){const url=new URL(address,globalThis.location?.
-href);if(!/^(ws|http)s?:$/.test(url.protocol))throw new TypeError(`url must be a ws, wss, http or https URL, got ${address}`);url.protocol=url.protocol.replace(
-"http","ws");url.hash="";if(url.pathname==="/")url.pathname="/websocket";return url}function isAfter(a,b){const[epochA=0n,seqA=0n]=a.split("-").map(BigInt);const[
-epochB=0n,seqB=0n]=b.split("-").map(BigInt);return epochA>epochB||epochA===epochB&&seqA>seqB}function endsSession(code){return code===1e3||code>=4e3&&code<=4999}
-function isTemporary(status){return status===408||status===429||status>=500}function checkId(name,id){if(typeof id!=="string"||id===""||byteLength(id)>MAX_ID_BYTES||
-/\p{Surrogate}/u.test(id)){throw new TypeError(`${name} must be a well-formed string of 1 to ${MAX_ID_BYTES} bytes, got ${JSON.stringify(id)}`)}}function base64url(ascii){
-return btoa(ascii).replaceAll("+","-").replaceAll("/","_").replaceAll("=","")}function toBase64(bytes){if(bytes.toBase64)return bytes.toBase64();let binary="";for(let i=0;i<
-bytes.length;i+=8192)binary+=Reflect.apply(String.fromCharCode,null,bytes.slice(i,i+8192));return btoa(binary)}function fromBase64(base64){const newer=Uint8Array;
-if(newer.fromBase64)return newer.fromBase64(base64);const binary=atob(base64);const bytes=new Uint8Array(binary.length);for(let i=0;i<bytes.length;i++)bytes[i]=
-binary.charCodeAt(i);return bytes}function byteLength(text){return new TextEncoder().encode(text).length}function randomId(){return Array.from(crypto.getRandomValues(
-new Uint8Array(16)),byte=>byte.toString(16).padStart(2,"0")).join("")}function randomUuid(){return randomId().replace(/(.{8})(.{4}).(.{3})(.)(.{3})/,(_,a,b,c,d,e)=>`${a}\
--${b}-4${c}-${"89ab"[Number.parseInt(d,16)%4]}${e}-`)}var EventParser=class{#source;#decoder=new TextDecoder;#line="";#endedInCR=false;#type="";#data="";#id;constructor(source){this.#source=source;this.#id=source.lastEventId}*parse(chunk){
+relayed?command.message.replace('"type":"command"','"type":"relay"'):command.message)}function endpoint(address){const url=new URL(String(address),globalThis.location?.
+href);if(!/^(ws|http)s?:$/.test(url.protocol))throw new TypeError(`url must be a ws, wss, http or https URL, got ${address}`);const href=url.href.replace(/^http/,
+"ws").replace(/#.*/,"");return new URL(href.replace(/^(\w+:\/\/[^/?]+)\/?(?=\?|$)/,"$1/websocket"))}function isAfter(a,b){const[epochA=0n,seqA=0n]=a.split("-").
+map(BigInt);const[epochB=0n,seqB=0n]=b.split("-").map(BigInt);return epochA>epochB||epochA===epochB&&seqA>seqB}function endsSession(code){return code===1e3||code>=
+4e3&&code<=4999}function isTemporary(status){return status===408||status===429||status>=500}function checkId(name,id){if(typeof id!=="string"||id===""||byteLength(
+id)>MAX_ID_BYTES||/\p{Surrogate}/u.test(id)){throw new TypeError(`${name} must be a well-formed string of 1 to ${MAX_ID_BYTES} bytes, got ${JSON.stringify(id)}`)}}
+function base64url(ascii){return btoa(ascii).replaceAll("+","-").replaceAll("/","_").replaceAll("=","")}function toBase64(bytes){if(bytes.toBase64)return bytes.
+toBase64();let binary="";for(let i=0;i<bytes.length;i+=8192)binary+=Reflect.apply(String.fromCharCode,null,bytes.slice(i,i+8192));return btoa(binary)}function fromBase64(base64){
+const newer=Uint8Array;if(newer.fromBase64)return newer.fromBase64(base64);const binary=atob(base64);const bytes=new Uint8Array(binary.length);for(let i=0;i<bytes.
+length;i++)bytes[i]=binary.charCodeAt(i);return bytes}function byteLength(text){return new TextEncoder().encode(text).length}function randomId(){if(!globalThis.
+crypto?.getRandomValues)throw new TypeError(NEEDS_CRYPTO);return Array.from(crypto.getRandomValues(new Uint8Array(16)),byte=>byte.toString(16).padStart(2,"0")).
+join("")}function randomUuid(){return randomId().replace(/(.{8})(.{4}).(.{3})(.)(.{3})/,(_,a,b,c,d,e)=>`${a}-${b}-4${c}-${"89ab"[Number.parseInt(d,16)%4]}${e}-`)}var EventParser=class{#source;#decoder=new TextDecoder;#line="";#endedInCR=false;#type="";#data="";#id;constructor(source){this.#source=source;this.#id=source.lastEventId}*parse(chunk){
 const text=this.#decoder.decode(chunk,{stream:true});const lines=text.slice(this.#endedInCR&&text.startsWith("\n")?1:0).split(/\r\n?|\n/);if(text)this.#endedInCR=
 text.endsWith("\r");lines[0]=this.#line+lines[0];this.#line=lines.pop()??"";for(const line of lines){if(line){this.#parseField(line);continue}this.#source.lastEventId=
 this.#id;if(this.#data)yield{type:this.#type||"message",data:this.#data.slice(0,-1),lastEventId:this.#id};this.#type="";this.#data=""}}#parseField(line){const[prefix="",
 name]=/^([^:]*):? ?/.exec(line)??[];const value=line.slice(prefix.length);if(name==="data")this.#data+=`${value}
 `;else if(name==="event")this.#type=value;else if(name==="id"&&!value.includes("\0"))this.#id=value;else if(name==="retry"&&/^\d+$/.test(value))this.#source.retryMs=
-Number(value)}};var MAX_REPORTED=20;var excluded=[];var listed=["/"];var reported=new Set;function readPaths(dataset){excluded=pathList("exclude",dataset.exclude??"");listed=dataset.
+Number(value)}};var PRIMES=firstPrimes(64);var INITIAL_HASH=PRIMES.slice(0,8).map(prime=>Math.sqrt(prime)*2**32|0);var ROUND_CONSTANTS=PRIMES.map(prime=>Math.cbrt(prime)*2**32|
+0);function hashSecret(secret){const schedule=new DataView(new ArrayBuffer(256));const word=i=>schedule.getInt32(4*i);const rotate=(x,bits)=>x>>>bits|x<<32-bits;
+for(let i=0;i<secret.length;i++)schedule.setUint8(i,secret.charCodeAt(i));schedule.setUint8(secret.length,128);schedule.setInt32(60,8*secret.length);for(let i=16;i<
+64;i++){const s0=rotate(word(i-15),7)^rotate(word(i-15),18)^word(i-15)>>>3;const s1=rotate(word(i-2),17)^rotate(word(i-2),19)^word(i-2)>>>10;schedule.setInt32(4*
+i,word(i-16)+s0+word(i-7)+s1)}let state=INITIAL_HASH;for(const[i,constant]of ROUND_CONSTANTS.entries()){const[a=0,b=0,c=0,d=0,e=0,f=0,g=0,h=0]=state;const t1=h+
+(rotate(e,6)^rotate(e,11)^rotate(e,25))+(e&f^~e&g)+constant+word(i);const t2=(rotate(a,2)^rotate(a,13)^rotate(a,22))+(a&b^a&c^b&c);state=[t1+t2|0,a,b,c,d+t1|0,e,
+f,g]}const digest=state.slice(0,4).map((value,i)=>value+(INITIAL_HASH[i]??0)>>>0);return digest.map(value=>value.toString(16).padStart(8,"0")).join("")}function firstPrimes(count){
+const primes=[2];for(let n=3;primes.length<count;n++){if(primes.every(prime=>n%prime!==0))primes.push(n)}return primes}var nativeFetch=globalThis.fetch;var STREAM_HEADER="x-aqueduct-stream";var HOLD_MS=3e5;var CANCEL={timeoutMs:5e3,afterErrorMs:1e3,afterMissMs:200,retries:3,gatewayRetries:8};
+var GATEWAY_ERROR=-1;var CACHED_PAGE_SECONDS=30;var STORAGE_PREFIX="aquifer.answer.";function transport(init){return init?.replayTransport??nativeFetch}var StreamHandle=class _StreamHandle{static#unconfirmedCancellations=Promise.
+resolve();#name;#firstSecret;#pendingAt=null;#login;#fetch;static create({origin,pathname},init,name){const secret=randomId();const state={id:hashSecret(secret),
+url:origin+pathname,secrets:[secret,randomId()],needsCookies:init.credentials!=="omit"};if(name)storeState(name,state);return new _StreamHandle(state,init,name)}constructor(state,init,name){
+const authorization=new Headers(init.headers).get("authorization");this.state=state;this.#name=name;this.#fetch=transport(init);this.#firstSecret=state.secrets[0];
+this.#login=authorization?{authorization}:{}}get name(){return this.#name&&loadState(this.#name)?.id===this.state.id?this.#name:void 0}update(changes){Object.assign(
+this.state,changes);if(this.name)storeState(this.name,this.state)}forget(){if(this.name)sessionStorage.removeItem(STORAGE_PREFIX+this.name)}isEchoedBy({headers}){
+return headers.get(STREAM_HEADER)===this.state.id}statusOf(response){const trusted=this.isEchoedBy(response)&&(response.status!==200||response.headers.has(`${STREAM_HEADER}\
+-original`));if(trusted)return response.status;return response.status>=502?GATEWAY_ERROR:0}noteNode(response){const node=this.isEchoedBy(response)&&response.headers.
+get(`${STREAM_HEADER}-node`);if(node)this.update({node});return Boolean(node)}dropEarlierRun({headers}){const node=headers.get(`${STREAM_HEADER}-node`);if(!node||
+!this.#pendingAt||node===this.#pendingAt)return;const init={headers:this.#login,replayTransport:this.#fetch};new _StreamHandle({...this.state,node:this.#pendingAt},
+init).cancel();this.#turnToSecondNode()}#turnToSecondNode(){if(this.state.node||!this.#pendingAt)return false;this.#pendingAt=null;this.update({secrets:[this.#firstSecret,
+randomId()]});return true}async resume(offset,signal){const stored=this.name?loadState(this.name):null;const[current,following]=(stored??this.state).secrets;const url=this.#url(
+"");url.searchParams.set("next",hashSecret(following));url.searchParams.set("pad","1");if(!this.state.needsCookies)url.searchParams.set("offset",String(offset));
+const method=globalThis.navigator?.serviceWorker?.controller?"POST":"GET";const response=await this.#send(url,current,{method,signal});if(response&&[404,410].includes(
+this.statusOf(response))&&this.#turnToSecondNode())return this.resume(offset,signal);if(response&&[200,202,403,409].includes(this.statusOf(response))){this.update(
+{secrets:[following,randomId()]});this.noteNode(response);this.#pendingAt??=response.headers.get(`${STREAM_HEADER}-pending`)}return response}async cancel(){const deadline=Date.
+now()+HOLD_MS;for(let misses=0;Date.now()<deadline;){const response=await this.cancelOnce();if(!response){await backgroundSleep(CANCEL.afterErrorMs);continue}const{
+node}=this.state;const status=this.statusOf(response);if([204,403,410].includes(status)){if(this.#turnToSecondNode())await this.cancelOnce();return}if(misses>=(node&&
+status===GATEWAY_ERROR?CANCEL.gatewayRetries:CANCEL.retries)){if(node&&status<=0)console.warn(`Aquifer: could not cancel a request: ${SITE_FOLDER}/.aquifer/stre\
+ams/ responded with status ${response.status}`);return}await backgroundSleep(CANCEL.afterMissMs*2**misses++)}}cancelUnconfirmed(){if(globalThis.navigator?.serviceWorker?.
+controller)return;const deadline=Date.now()+HOLD_MS;_StreamHandle.#unconfirmedCancellations=_StreamHandle.#unconfirmedCancellations.then(async()=>{while(Date.now()<
+deadline&&!await this.cancelOnce())await backgroundSleep(CANCEL.afterErrorMs)})}async cancelUnlessResumed(){const[current,following]=this.state.secrets;const url=this.#url(
+"/cancel");url.searchParams.set("delay",String(CACHED_PAGE_SECONDS));url.searchParams.set("next",hashSecret(following));await this.#send(url,current,{method:"PO\
+ST",keepalive:true})}async cancelOnce(){const attempt=new AbortController;const timer=setTimeout(()=>attempt.abort(),CANCEL.timeoutMs);const response=await this.#send(
+this.#url("/cancel"),this.state.secrets.join(),{method:"POST",keepalive:true,signal:attempt.signal});await response?.arrayBuffer().catch(()=>{});clearTimeout(timer);
+return response}#url(action){const url=new URL(`${new URL(this.state.url).origin}${SITE_FOLDER}/.aquifer/streams/${this.state.id}${action}`);const node=this.state.
+node??this.#pendingAt;if(node)url.searchParams.set("node",node);return url}async#send({href},secret,init){const headers={...this.#login,[`${STREAM_HEADER}-secre\
+t`]:secret};const send=this.#fetch;const response=await send(href,{...init,headers,cache:"no-store",redirect:"manual"}).catch(()=>void 0);if(!response||init.signal?.
+aborted)return void 0;const built=globalThis.navigator?.serviceWorker?.controller&&response.status>0&&!response.headers.has("date");return this.isEchoedBy(response)||
+response.url===href&&!built?response:void 0}};function backgroundSleep(ms){return new Promise(resolve=>Object(setTimeout(resolve,ms)).unref?.())}function loadState(name){
+try{return JSON.parse(sessionStorage.getItem(STORAGE_PREFIX+name)??"null")}catch{return null}}function storeState(name,state){try{sessionStorage.setItem(STORAGE_PREFIX+
+name,JSON.stringify(state))}catch{}}var MAX_REPORTED=20;var excluded=[];var listed=["/"];var reported=new Set;function readPaths(dataset){excluded=pathList("exclude",dataset.exclude??"");listed=dataset.
 paths===void 0?void 0:pathList("paths",dataset.paths)}function isExcluded(pathname){return matches(excluded,pathname)}function isListed(pathname){return matches(
 listed??[],pathname)}function isCovered(pathname){return!isExcluded(pathname)&&(!listed||isListed(pathname))}function reportUnlisted(kind,{host,pathname}){if(isCovered(
 pathname)||isExcluded(pathname)||host!==location.host)return;if(reported.has(pathname)||reported.size>=MAX_REPORTED)return;reported.add(pathname);console.info(`\
@@ -233,65 +275,37 @@ match(/[^\s,]+/g)??[]).map(path=>{if(/^\/[^*?]*$/.test(path))return new URL(`htt
 aths such as /live, without patterns, got ${path}`);return path})}function matches(paths,pathname){return paths.some(path=>`${pathname}/`.startsWith(path.replace(
 /\/?$/,"/")))}var STREAM_TYPES=/event-stream|ndjson|jsonl|json-seq|stream\+json/i;var TEXT_TYPES=/json|text\/plain|urlencoded/i;var SIGNATURE_NAME=/signature|hmac|(^|[-_])sign?$|^(hdnts|__token__)$/i;
 var SIGNED_AUTHORIZATION=/signature=|^(\S*hmac\S*|AWS|Digest|Hawk|Nostr|SharedKey\w*) /i;var REQUEST_OPTIONS=["cache","credentials","headers","integrity","keepa\
-live","method","mode","redirect","referrer","referrerPolicy","signal"];var WITHOUT_NODE_MS=6e4;var MAX_EXEMPTIONS=1e3;var exemptions=new Map;function absoluteUrl(address){
-return new URL(address,globalThis.document?.baseURI??globalThis.location?.href)}function mayMarkUrl(url,named=false){const foreign=globalThis.location&&url.origin!==
-(globalThis.origin??location.origin);if(foreign||!/^https?:$/.test(url.protocol)||url.username)return false;if(named?isExcluded(url.pathname):!isCovered(url.pathname))
-return false;if([url.href,url.origin+url.pathname].some(key=>(exemptions.get(key)??0)>Date.now()))return false;return![...url.searchParams.keys()].some(name=>name===
-"aqueduct_stream"||SIGNATURE_NAME.test(name))}function requestToMark(input,init){if(globalThis.navigator?.onLine===false&&!init?.replayName)return void 0;try{const request=Object.
-prototype.toString.call(input)==="[object Request]"?input:void 0;const url=absoluteUrl(request?.url??String(input));url.hash="";if(!mayMarkUrl(url,Boolean(init?.
-replayName)))return void 0;const options=mergeOptions(request,init??{});if(!mayMarkOptions(options))return void 0;const headers=new Headers(options.headers);const method=options.
-method?.toUpperCase()??"GET";const wantsStream=Boolean(init?.replayName)||STREAM_TYPES.test(headers.get("accept")??"");if(isSigned(headers)||!(method==="POST"||
-method==="GET"&&wantsStream))return void 0;const ordinary=!wantsStream&&!isListed(url.pathname);if(!request||method==="GET"||request.body===null||(options.body??
-null)!==null)return{url,options,ordinary};if(!wantsStream&&!TEXT_TYPES.test(headers.get("content-type")??""))return void 0;const body=new Request(request,{method,
-mode:"no-cors"});return{url,options:{...options,headers},ordinary,body}}catch{return void 0}}function noteMissingEcho({origin,pathname},{status,redirected}){if(status>
-0&&status<500&&!redirected)exempt(origin+pathname,WITHOUT_NODE_MS)}function noteUnmarked(response){if(!globalThis.location||response.type!=="basic"||!response.ok)
-return response;const{headers,url}=response;if(url&&STREAM_TYPES.test(headers.get("content-type")??""))reportUnlisted("stream",new URL(url));const control=headers.
-get("cache-control")??"";const hasLifetime=/max-age/i.test(control)||headers.has("expires")||headers.has("last-modified");if(hasLifetime&&!/no-cache|no-store|max-age=0/i.
-test(control))exempt(url,Number.POSITIVE_INFINITY);return response}function exempt(url,duration){exemptions.set(url,Date.now()+duration);const[oldest=""]=exemptions.
-keys();if(exemptions.size>MAX_EXEMPTIONS)exemptions.delete(oldest)}function mergeOptions(request,init){const options=Object.fromEntries(request?REQUEST_OPTIONS.
-map(name=>[name,request[name]]):[]);for(const name of[...REQUEST_OPTIONS,"body",...Object.keys(init)]){const value=Reflect.get(init,name);if(value!==void 0)options[name]=
-value}return options}function mayMarkOptions({body,headers,integrity,keepalive,mode,signal}){if(keepalive||integrity||mode==="no-cors")return false;if(signal&&(signal.
-aborted||!signal.throwIfAborted))return false;const streamed="getReader"in Object(body)||Symbol.asyncIterator in Object(body);const readableOnce=typeof Object(headers).
-next==="function";return!streamed&&!readableOnce&&"throwIfAborted"in AbortSignal.prototype}function isSigned(headers){return SIGNED_AUTHORIZATION.test(headers.get(
-"authorization")??"")||[...headers.keys()].some(name=>SIGNATURE_NAME.test(name))}var PRIMES=firstPrimes(64);var INITIAL_HASH=PRIMES.slice(0,8).map(prime=>Math.sqrt(prime)*2**32|0);var ROUND_CONSTANTS=PRIMES.map(prime=>Math.cbrt(prime)*2**32|
-0);function hashSecret(secret){const schedule=new DataView(new ArrayBuffer(256));const word=i=>schedule.getInt32(4*i);const rotate=(x,bits)=>x>>>bits|x<<32-bits;
-for(let i=0;i<secret.length;i++)schedule.setUint8(i,secret.charCodeAt(i));schedule.setUint8(secret.length,128);schedule.setInt32(60,8*secret.length);for(let i=16;i<
-64;i++){const s0=rotate(word(i-15),7)^rotate(word(i-15),18)^word(i-15)>>>3;const s1=rotate(word(i-2),17)^rotate(word(i-2),19)^word(i-2)>>>10;schedule.setInt32(4*
-i,word(i-16)+s0+word(i-7)+s1)}let state=INITIAL_HASH;for(const[i,constant]of ROUND_CONSTANTS.entries()){const[a=0,b=0,c=0,d=0,e=0,f=0,g=0,h=0]=state;const t1=h+
-(rotate(e,6)^rotate(e,11)^rotate(e,25))+(e&f^~e&g)+constant+word(i);const t2=(rotate(a,2)^rotate(a,13)^rotate(a,22))+(a&b^a&c^b&c);state=[t1+t2|0,a,b,c,d+t1|0,e,
-f,g]}const digest=state.slice(0,4).map((value,i)=>value+(INITIAL_HASH[i]??0)>>>0);return digest.map(value=>value.toString(16).padStart(8,"0")).join("")}function firstPrimes(count){
-const primes=[2];for(let n=3;primes.length<count;n++){if(primes.every(prime=>n%prime!==0))primes.push(n)}return primes}var nativeFetch=globalThis.fetch;var STREAM_HEADER="x-aqueduct-stream";var HOLD_MS=3e5;var CANCEL={timeoutMs:5e3,afterErrorMs:1e3,afterMissMs:200,retries:3,gatewayRetries:8};
-var GATEWAY_ERROR=-1;var CACHED_PAGE_SECONDS=30;var STORAGE_PREFIX="aquifer.answer.";var StreamHandle=class _StreamHandle{static#unconfirmedCancellations=Promise.
-resolve();#name;#firstSecret;#pendingAt=null;#login;static create({origin,pathname},init,name){const secret=randomId();const state={id:hashSecret(secret),url:origin+
-pathname,secrets:[secret,randomId()],needsCookies:init.credentials!=="omit"};if(name)storeState(name,state);return new _StreamHandle(state,init,name)}constructor(state,{
-headers},name){const authorization=new Headers(headers).get("authorization");this.state=state;this.#name=name;this.#firstSecret=state.secrets[0];this.#login=authorization?
-{authorization}:{}}get name(){return this.#name&&loadState(this.#name)?.id===this.state.id?this.#name:void 0}update(changes){Object.assign(this.state,changes);if(this.
-name)storeState(this.name,this.state)}forget(){if(this.name)sessionStorage.removeItem(STORAGE_PREFIX+this.name)}isEchoedBy({headers}){return headers.get(STREAM_HEADER)===
-this.state.id}statusOf(response){const trusted=this.isEchoedBy(response)&&(response.status!==200||response.headers.has(`${STREAM_HEADER}-original`));if(trusted)
-return response.status;return response.status>=502?GATEWAY_ERROR:0}noteNode(response){const node=this.isEchoedBy(response)&&response.headers.get(`${STREAM_HEADER}\
--node`);if(node)this.update({node});return Boolean(node)}dropEarlierRun({headers}){const node=headers.get(`${STREAM_HEADER}-node`);if(!node||!this.#pendingAt||node===
-this.#pendingAt)return;new _StreamHandle({...this.state,node:this.#pendingAt},{headers:this.#login}).cancel();this.#turnToSecondNode()}#turnToSecondNode(){if(this.
-state.node||!this.#pendingAt)return false;this.#pendingAt=null;this.update({secrets:[this.#firstSecret,randomId()]});return true}async resume(offset,signal){const stored=this.
-name?loadState(this.name):null;const[current,following]=(stored??this.state).secrets;const url=this.#url("");url.searchParams.set("next",hashSecret(following));
-url.searchParams.set("pad","1");if(!this.state.needsCookies)url.searchParams.set("offset",String(offset));const method=globalThis.navigator?.serviceWorker?.controller?
-"POST":"GET";const response=await this.#send(url,current,{method,signal});if(response&&[404,410].includes(this.statusOf(response))&&this.#turnToSecondNode())return this.
-resume(offset,signal);if(response&&[200,202,403,409].includes(this.statusOf(response))){this.update({secrets:[following,randomId()]});this.noteNode(response);this.#pendingAt??=
-response.headers.get(`${STREAM_HEADER}-pending`)}return response}async cancel(){const deadline=Date.now()+HOLD_MS;for(let misses=0;Date.now()<deadline;){const response=await this.
-cancelOnce();if(!response){await backgroundSleep(CANCEL.afterErrorMs);continue}const{node}=this.state;const status=this.statusOf(response);if([204,403,410].includes(
-status)){if(this.#turnToSecondNode())await this.cancelOnce();return}if(misses>=(node&&status===GATEWAY_ERROR?CANCEL.gatewayRetries:CANCEL.retries)){if(node&&status<=
-0)console.warn(`Aquifer: could not cancel a request: ${SITE_FOLDER}/.aquifer/streams/ responded with status ${response.status}`);return}await backgroundSleep(CANCEL.
-afterMissMs*2**misses++)}}cancelUnconfirmed(){if(globalThis.navigator?.serviceWorker?.controller)return;const deadline=Date.now()+HOLD_MS;_StreamHandle.#unconfirmedCancellations=
-_StreamHandle.#unconfirmedCancellations.then(async()=>{while(Date.now()<deadline&&!await this.cancelOnce())await backgroundSleep(CANCEL.afterErrorMs)})}async cancelUnlessResumed(){
-const[current,following]=this.state.secrets;const url=this.#url("/cancel");url.searchParams.set("delay",String(CACHED_PAGE_SECONDS));url.searchParams.set("next",
-hashSecret(following));await this.#send(url,current,{method:"POST",keepalive:true})}async cancelOnce(){const attempt=new AbortController;const timer=setTimeout(
-()=>attempt.abort(),CANCEL.timeoutMs);const response=await this.#send(this.#url("/cancel"),this.state.secrets.join(),{method:"POST",keepalive:true,signal:attempt.
-signal});await response?.arrayBuffer().catch(()=>{});clearTimeout(timer);return response}#url(action){const url=new URL(`${new URL(this.state.url).origin}${SITE_FOLDER}\
-/.aquifer/streams/${this.state.id}${action}`);const node=this.state.node??this.#pendingAt;if(node)url.searchParams.set("node",node);return url}async#send({href},secret,init){
-const headers={...this.#login,[`${STREAM_HEADER}-secret`]:secret};const response=await nativeFetch(href,{...init,headers,cache:"no-store",redirect:"manual"}).catch(
-()=>void 0);if(!response||init.signal?.aborted)return void 0;const built=globalThis.navigator?.serviceWorker?.controller&&response.status>0&&!response.headers.has(
-"date");return this.isEchoedBy(response)||response.url===href&&!built?response:void 0}};function backgroundSleep(ms){return new Promise(resolve=>Object(setTimeout(
-resolve,ms)).unref?.())}function loadState(name){try{return JSON.parse(sessionStorage.getItem(STORAGE_PREFIX+name)??"null")}catch{return null}}function storeState(name,state){
-try{sessionStorage.setItem(STORAGE_PREFIX+name,JSON.stringify(state))}catch{}}var CHECK_MS={first:1e4,max:4e4};var UNCONFIRMED_MS={firstCheck:1e3,patience:14e3};var RETRY_MS=1e3;var RESUME_TIMEOUT_MS={first:5e3,step:250,max:1e4};var MAX_MISSES=5;
+live","method","mode","redirect","referrer","referrerPolicy","signal"];var WITHOUT_NODE_MS=6e4;var MAX_EXEMPTIONS=1e3;var exemptions=new Map;var warnedOfTransport=false;
+function absoluteUrl(address){return new URL(address,globalThis.document?.baseURI??globalThis.location?.href)}function mayMarkUrl(url,named=false){const inPage=globalThis.
+location&&!REACT_NATIVE;const foreign=inPage&&url.origin!==(globalThis.origin??location.origin);if(foreign||!/^https?:$/.test(url.protocol)||url.username)return false;
+if(named?isExcluded(url.pathname):!isCovered(url.pathname))return false;if([url.href,url.origin+url.pathname].some(key=>(exemptions.get(key)??0)>Date.now()))return false;
+return![...url.searchParams.keys()].some(name=>name==="aqueduct_stream"||SIGNATURE_NAME.test(name))}function requestToMark(input,init){if(globalThis.navigator?.
+onLine===false&&!init?.replayName)return void 0;if(!init?.replayTransport&&!globalFetchStreams())return void 0;try{const isRequest=input instanceof Request||Object.
+prototype.toString.call(input)==="[object Request]";const request=isRequest?input:void 0;const url=absoluteUrl(request?.url??String(input));url.hash="";if(!mayMarkUrl(
+url,Boolean(init?.replayName)))return void 0;const options=mergeOptions(request,init??{});if(!mayMarkOptions(options))return void 0;const headers=new Headers(options.
+headers);const method=options.method?.toUpperCase()??"GET";const wantsStream=Boolean(init?.replayName)||STREAM_TYPES.test(headers.get("accept")??"");if(isSigned(
+headers)||!(method==="POST"||method==="GET"&&wantsStream))return void 0;const ordinary=!wantsStream&&!isListed(url.pathname);if(!request||method==="GET"||request.
+body===null||(options.body??null)!==null)return{url,options,ordinary};if(!wantsStream&&!TEXT_TYPES.test(headers.get("content-type")??""))return void 0;const body=new Request(
+request,{method,mode:"no-cors"});return{url,options:{...options,headers},ordinary,body}}catch{return void 0}}function globalFetchStreams(){if(!REACT_NATIVE||Symbol.
+for("expo.builtin")in transport())return true;if(!warnedOfTransport)console.warn("Aquifer: to resume responses, pass the fetch of expo/fetch as replayTransport");
+warnedOfTransport=true;return false}function noteMissingEcho({origin,pathname},{status,redirected}){if(status>0&&status<500&&!redirected)exempt(origin+pathname,
+WITHOUT_NODE_MS)}function noteUnmarked(response){if(!globalThis.location||response.type!=="basic"||!response.ok)return response;const{headers,url}=response;if(url&&
+STREAM_TYPES.test(headers.get("content-type")??""))reportUnlisted("stream",new URL(url));const control=headers.get("cache-control")??"";const hasLifetime=/max-age/i.
+test(control)||headers.has("expires")||headers.has("last-modified");if(hasLifetime&&!/no-cache|no-store|max-age=0/i.test(control))exempt(url,Number.POSITIVE_INFINITY);
+return response}function exempt(url,duration){exemptions.set(url,Date.now()+duration);const[oldest=""]=exemptions.keys();if(exemptions.size>MAX_EXEMPTIONS)exemptions.
+delete(oldest)}function mergeOptions(request,init){const options=Object.fromEntries(request?REQUEST_OPTIONS.map(name=>[name,request[name]]):[]);for(const name of[
+...REQUEST_OPTIONS,"body",...Object.keys(init)]){const value=Reflect.get(init,name);if(value!==void 0)options[name]=value}return options}function mayMarkOptions({
+body,headers,integrity,keepalive,mode,signal}){if(keepalive||integrity||mode==="no-cors")return false;const polyfilled=signal&&!signal.throwIfAborted&&!(signal instanceof
+AbortSignal);if(signal?.aborted||polyfilled)return false;const streamed="getReader"in Object(body)||Symbol.asyncIterator in Object(body);const readableOnce=typeof Object(
+headers).next==="function";return!streamed&&!readableOnce}function isSigned(headers){return SIGNED_AUTHORIZATION.test(headers.get("authorization")??"")||[...headers.
+keys()].some(name=>SIGNATURE_NAME.test(name))}function abortReason(signal,known){if(signal&&"reason"in signal)return signal.reason;return known??Object.assign(new Error("The operation was aborted."),{name:"\
+AbortError"})}function throwIfAborted(signal,known){if(signal?.aborted)throw abortReason(signal,known)}function streamedResponse(stream,init){if(!stream||"body"in
+Response.prototype)return new Response(stream,init);const bytes=async()=>{if(response.bodyUsed)throw new TypeError("the body has already been read");Object.assign(
+response,{bodyUsed:true});return readAll(response.body)};const clone=()=>{const[own,copy]=response.body.tee();Object.assign(response,{body:own});return streamedResponse(
+copy,init)};const response=Object.assign(new Response(null,init),{body:stream,bytes,clone,arrayBuffer:async()=>(await bytes()).buffer,blob:async()=>new Blob([await bytes()],
+{type:response.headers.get("content-type")??""}),text:async()=>new TextDecoder().decode(await bytes())});return response}async function readAll(stream){const reader=stream.
+getReader();const chunks=[];for(let next=await reader.read();!next.done;next=await reader.read())chunks.push(next.value);const all=new Uint8Array(chunks.reduce(
+(length,chunk)=>length+chunk.length,0));let offset=0;for(const chunk of chunks){all.set(chunk,offset);offset+=chunk.length}return all}var CHECK_MS={first:1e4,max:4e4};var UNCONFIRMED_MS={firstCheck:1e3,patience:14e3};var RETRY_MS=1e3;var RESUME_TIMEOUT_MS={first:5e3,step:250,max:1e4};var MAX_MISSES=5;
 var MAX_GATEWAY_ERRORS=30;var ResumePolicy=class{#silences=0;#misses=0;#unconfirmed;#deadline=Number.POSITIVE_INFINITY;#secretWasSpent=false;#resumedAt;#outage;constructor(needsConfirmation){
 this.#unconfirmed=needsConfirmation}get timeout(){const{first,step,max}=RESUME_TIMEOUT_MS;return Math.min(first+step*(this.#outage?.attempts??0),max,Math.max(this.#deadline-
 Date.now(),RETRY_MS))}nextSilence(){const first=this.#unconfirmed?UNCONFIRMED_MS.firstCheck:CHECK_MS.first;return Math.min(first*2**this.#silences++,CHECK_MS.max)}connectionFailed(){
@@ -310,7 +324,7 @@ const response=progress.response;const kept=this.#handle.noteNode(response);this
 this.#handle.forget();if(this.#handle.statusOf(response)===GATEWAY_ERROR&&!response.redirected)this.#handle.cancel()}return{response,kept}}async read(){const{chunk}=await this.#await(
 this.#readConnection());if(chunk)this.#offset+=chunk.length;else this.#release();return chunk}#release(){if(this.#lifetime.signal.aborted)return;this.#detach();
 this.#handle.forget();this.#handle.cancelOnce()}cancel(reason){if(this.#lifetime.signal.aborted)return;this.#disconnect(reason);if(!this.#sentRequest&&!this.#body)
-return;this.#handle.forget();this.#handle.cancel()}#onAbort=()=>this.cancel(this.#signal?.reason);#onPageHide=({persisted})=>{if(this.#handle.name)return;if(!persisted)
+return;this.#handle.forget();this.#handle.cancel()}#onAbort=()=>this.cancel(abortReason(this.#signal));#onPageHide=({persisted})=>{if(this.#handle.name)return;if(!persisted)
 this.#handle.cancelOnce();else if(this.#body&&!this.#cached)this.#pause()};#pause(){this.#cached=new Promise(resolve=>addEventListener("pageshow",resolve,{once:true})).
 then(()=>{this.#cached=void 0});this.#handle.cancelUnlessResumed();this.#connection.abort(connectionLost())}#pageHideListeners=[this.#onPageHide,this.#onPageHide.
 bind(this)];#detach(){this.#lifetime.abort(this.error);_ResumingReader.#active.delete(this.#handle.state.id);this.#signal?.removeEventListener("abort",this.#onAbort);
@@ -334,56 +348,57 @@ status}async#resume(pending,timeout){if(this.#cached)await this.#cached;let unus
 signal).then(resumed=>resumed&&{resumed});const outcome=await this.#race([pending,attempt],timeout);if(!outcome||!("resumed"in outcome))return outcome??{status:void 0};
 const status=this.#isReplacedError(outcome.resumed)?410:this.#handle.statusOf(outcome.resumed);this.#failedAtOnce=false;this.#confirmed||=status===200||status===
 202&&!outcome.resumed.headers.has(`${STREAM_HEADER}-waiting`);if(status!==200)return{status};[this.#connection,unused]=[unused,this.#connection];return{status,response:outcome.
-resumed}}finally{unused.abort()}}async#race(promises,timeout){const{signal}=this.#lifetime;signal.throwIfAborted();if(timeout===0)return void 0;const start=Date.
+resumed}}finally{unused.abort()}}async#race(promises,timeout){const{signal}=this.#lifetime;throwIfAborted(signal,this.error);if(timeout===0)return void 0;const start=Date.
 now();let expire=()=>{};const expired=new Promise(resolve=>{expire=()=>resolve(void 0)});let timer=setTimeout(expire,timeout);const wake=({type})=>{if(type==="v\
 isibilitychange"&&globalThis.document?.hidden)return;clearTimeout(timer);timer=setTimeout(expire,Math.max(0,start+MIN_WAIT_MS-Date.now()))};signal.addEventListener(
 "abort",expire);for(const type of STREAM_WAKE_EVENTS)globalThis.addEventListener?.(type,wake,true);const result=await Promise.race([...promises.filter(Boolean),
-expired]);clearTimeout(timer);signal.removeEventListener("abort",expire);for(const type of STREAM_WAKE_EVENTS)globalThis.removeEventListener?.(type,wake,true);signal.
-throwIfAborted();return result}};function connectionLost(){return new TypeError("Failed to fetch")}function eitherSignal(controller,signal){if(signal&&AbortSignal.
+expired]);clearTimeout(timer);signal.removeEventListener("abort",expire);for(const type of STREAM_WAKE_EVENTS)globalThis.removeEventListener?.(type,wake,true);throwIfAborted(
+signal,this.error);return result}};function connectionLost(){return new TypeError("Failed to fetch")}function eitherSignal(controller,signal){if(signal&&AbortSignal.
 any)return AbortSignal.any([signal,controller.signal]);signal?.addEventListener("abort",()=>controller.abort(signal.reason),{once:true});return controller.signal}var READ_AHEAD_BYTES=64<<10;var BODY_METHODS=["arrayBuffer","blob","bytes","formData","json","text"];function pageResponse(reader,{response,kept},url,init){const headers=new Headers(
 [...response.headers].filter(([name])=>!name.startsWith(STREAM_HEADER)));const fields={headers,url:response.url.replace(/[?&]aqueduct_stream=[0-9a-f]{32}&?$/,"")};
 if(!kept)return withFields(response,fields);let{status,statusText,redirected,type}=response;const original=response.headers.get(`${STREAM_HEADER}-original`);if(original){
 for(const[name,value]of new URLSearchParams(original)){if(name==="status")status=Number(value);else if(value)headers.set(name,value);else headers.delete(name)}if(status!==
 response.status)statusText="";fields.url=url}const chunks=readAhead(reader);const location2=original&&status>=301&&status<=303&&headers.get("location");if(location2&&
 (init.redirect!=="manual"||globalThis.location))return followRedirect(new URL(location2,url),url,init);const body=response.body&&bodyStream(chunks,reader,init.signal);
-const built=new Response(body,{headers,status:status>599||[204,205,304].includes(status)?200:status});return withFields(built,{...fields,status,ok:status<300,statusText,
-redirected,type},error=>{init.signal?.throwIfAborted();throw error.name==="AbortError"?reader.error??error:error})}function withFields(response,fields,rethrow){
+const built=streamedResponse(body,{headers,status:status>599||[204,205,304].includes(status)?200:status});return withFields(built,{...fields,status,ok:status<300,
+statusText,redirected,type},error=>{throwIfAborted(init.signal);throw error.name==="AbortError"?reader.error??error:error})}function withFields(response,fields,rethrow){
 const clone=response.clone.bind(response);const members={...fields,clone:()=>withFields(clone(),fields,rethrow)};for(const name of BODY_METHODS){const consume=rethrow&&
 Reflect.get(response,name);if(consume)members[name]=()=>consume.call(response).catch(rethrow)}for(const[name,value]of Object.entries(members))Object.defineProperty(
 response,name,{value,configurable:true,writable:true});return response}function readAhead(reader){const source={async pull(controller){const chunk=await reader.
 read().catch(()=>void 0);if(chunk)controller.enqueue(chunk);else controller.close()}};return new ReadableStream(source,{highWaterMark:READ_AHEAD_BYTES,size:chunk=>chunk.
 length}).getReader()}function bodyStream(chunks,reader,signal){const source={type:"bytes",cancel:()=>reader.cancel(),async pull(controller){const{value}=await chunks.
-read();signal?.throwIfAborted();if(value)return controller.enqueue(new Uint8Array(value));if(reader.error)throw reader.error;controller.close();controller.byobRequest?.
-respond(0)}};if(!globalThis.ReadableByteStreamController)Reflect.deleteProperty(source,"type");return new ReadableStream(source,{highWaterMark:0})}async function followRedirect(target,url,init){
-if(init.redirect==="manual")return withFields(Response.error(),{type:"opaqueredirect",url});if(init.redirect==="error"||!/^https?:$/.test(target.protocol))throw connectionLost();
-const headers=new Headers(init.headers);for(const name of["encoding","language","length","location","type"])headers.delete(`content-${name}`);if(target.origin!==
-new URL(url).origin){for(const name of["authorization","cookie","proxy-authorization"])headers.delete(name)}return withFields(await nativeFetch(target.href,{...init,
-method:"GET",body:null,headers}),{redirected:true})}async function replayFetch(...args){const request=requestToMark(...args);if(!request)return noteUnmarked(await nativeFetch(...args));const{url,options,ordinary,
-body}=request;if(body)options.body=(await body.blob()).slice();options.signal?.throwIfAborted();const handle=StreamHandle.create(url,options,args[1]?.replayName);
-const reader=new ResumingReader(handle,options.signal,ordinary);const marked=withParameters(url,[`stream=${handle.state.id}${ordinary?"&":""}`]);const opened=await reader.
-open(signal=>nativeFetch(marked,{...options,signal}));if(!handle.isEchoedBy(opened.response))noteMissingEcho(url,opened.response);return pageResponse(reader,opened,
-url.href,options)}async function resumeAnswer(name,init={}){init.signal?.throwIfAborted();const state=loadState(name);if(state){const reader=new ResumingReader(
-new StreamHandle(state,init,name),init.signal);const opened=await reader.open().catch(()=>init.signal?.throwIfAborted());if(opened)return pageResponse(reader,opened,
-state.url,init)}return new Response(null,{status:204})}var NativeEventSource=globalThis.EventSource;var RECONNECT_MS={initial:3e3,max:2**31-1};var SourceEventTarget=EventTarget;var ReplayEventSource=class _ReplayEventSource extends SourceEventTarget{static CONNECTING=0;static OPEN=1;static CLOSED=2;#state={
-url:"",withCredentials:false,readyState:0,lastEventId:"",retryMs:RECONNECT_MS.initial};#request;#timer;constructor(url,init){super();try{this.#state.url=absoluteUrl(
-url).href}catch{throw new DOMException(`url must be a valid URL, got ${url}`,"SyntaxError")}if(NativeEventSource&&!mayMarkUrl(new URL(this.#state.url))){reportUnlisted(
-"stream",new URL(this.#state.url));return Reflect.construct(NativeEventSource,[url,init],new.target)}this.#state.withCredentials=Boolean(init?.withCredentials);
-this.#connect()}get[Symbol.toStringTag](){return"EventSource"}get CONNECTING(){return _ReplayEventSource.CONNECTING}get OPEN(){return _ReplayEventSource.OPEN}get CLOSED(){
-return _ReplayEventSource.CLOSED}get url(){return#state in this?this.#state.url:Reflect.get(NativeEventSource.prototype,"url",this)}get withCredentials(){return#state in
-this?this.#state.withCredentials:Reflect.get(NativeEventSource.prototype,"withCredentials",this)}get readyState(){return#state in this?this.#state.readyState:Reflect.
-get(NativeEventSource.prototype,"readyState",this)}get onopen(){return eventHandler(this,"open")}set onopen(handler){setEventHandler(this,"open",handler)}get onmessage(){
-return eventHandler(this,"message")}set onmessage(handler){setEventHandler(this,"message",handler)}get onerror(){return eventHandler(this,"error")}set onerror(handler){
-setEventHandler(this,"error",handler)}close(){if(!(#state in this))return NativeEventSource.prototype.close.call(this);this.#state.readyState=this.CLOSED;this.#request?.
-abort();clearTimeout(this.#timer)}async#connect(){this.#request=new AbortController;const reconnects=await this.#receive(this.#request.signal).catch(()=>true);this.#request.
-abort();await this.#dispatch(new Event("error"),reconnects?this.CONNECTING:this.CLOSED);if(this.#state.readyState===this.CLOSED)return;this.#timer=setTimeout(()=>this.#connect(),
-Math.min(this.#state.retryMs,RECONNECT_MS.max))}async#receive(signal){const{url,withCredentials,lastEventId}=this.#state;const headers=new Headers({Accept:"text\
-/event-stream"});if(lastEventId)headers.set("Last-Event-ID",String.fromCharCode(...new TextEncoder().encode(lastEventId)));const response=await replayFetch(url,
-{headers,signal,cache:"no-store",credentials:withCredentials?"include":"same-origin"});const isEventStream=/(^|,\s*)text\/event-stream\s*(;|$)/i.test(response.headers.
-get("content-type")??"");if(response.status!==200||!isEventStream||!response.body)return false;const{origin}=new URL(response.url||url);const parser=new EventParser(
-this.#state);const body=response.body.getReader();this.#dispatch(new Event("open"),this.OPEN);for(let read=await body.read();!read.done;read=await body.read()){
-const events=Array.from(parser.parse(read.value),({type,...fields})=>new MessageEvent(type,{...fields,origin}));await Promise.all(events.map(event=>this.#dispatch(
-event,this.OPEN)))}return true}async#dispatch(event,readyState){await new Promise(resolve=>queueTask(()=>resolve(void 0)));if(this.#state.readyState===this.CLOSED)
-return;this.#state.readyState=readyState;super.dispatchEvent(event)}};var ENGINE_OFFLINE_LISTENER=/onClose["'`]transportclose|closing%dconnectionsbecausethenetworkwaslost|^(function|=>)\{[\w$]+\.forEach(function)?([\w$]+)(=>|\{return)\3[;}]+$/;
+read();throwIfAborted(signal);if(value)return controller.enqueue(new Uint8Array(value));if(reader.error)throw reader.error;controller.close();controller.byobRequest?.
+respond(0)}};if(!globalThis.ReadableByteStreamController||REACT_NATIVE)Reflect.deleteProperty(source,"type");return new ReadableStream(source,{highWaterMark:0})}
+async function followRedirect(target,url,init){if(init.redirect==="manual")return withFields(Response.error(),{type:"opaqueredirect",url});if(init.redirect==="e\
+rror"||!/^https?:$/.test(target.protocol))throw connectionLost();const headers=new Headers(init.headers);for(const name of["encoding","language","length","locat\
+ion","type"])headers.delete(`content-${name}`);if(target.origin!==new URL(url).origin){for(const name of["authorization","cookie","proxy-authorization"])headers.
+delete(name)}const response=await transport(init)(target.href,{...init,method:"GET",body:null,headers});return withFields(response,{redirected:true})}async function replayFetch(...args){const send=transport(args[1]);const request=requestToMark(...args);if(!request)return noteUnmarked(await send(...args));const{
+url,options,ordinary,body}=request;if(body)options.body=(await body.blob()).slice();throwIfAborted(options.signal);const handle=StreamHandle.create(url,options,
+args[1]?.replayName);const reader=new ResumingReader(handle,options.signal,ordinary);const marked=withParameters(url,[`stream=${handle.state.id}${ordinary?"&":""}`]);
+const opened=await reader.open(signal=>send(marked,{...options,signal}));if(!handle.isEchoedBy(opened.response))noteMissingEcho(url,opened.response);return pageResponse(
+reader,opened,url.href,options)}async function resumeAnswer(name,init={}){throwIfAborted(init.signal);const state=loadState(name);if(state){const reader=new ResumingReader(
+new StreamHandle(state,init,name),init.signal);const opened=await reader.open().catch(()=>throwIfAborted(init.signal));if(opened)return pageResponse(reader,opened,
+state.url,init)}return new Response(null,{status:204})}var NativeEventSource=globalThis.EventSource;var RECONNECT_MS={initial:3e3,max:2**31-1};var SourceEventTarget=globalThis.EventTarget??Object;var ReplayEventSource=class _ReplayEventSource extends SourceEventTarget{static CONNECTING=0;static OPEN=1;static CLOSED=2;#state={
+url:"",withCredentials:false,readyState:0,lastEventId:"",retryMs:RECONNECT_MS.initial};#request;#timer;#transport;constructor(url,init){super();try{this.#state.
+url=absoluteUrl(url).href}catch{throw new DOMException(`url must be a valid URL, got ${url}`,"SyntaxError")}if(NativeEventSource&&!mayMarkUrl(new URL(this.#state.
+url))){reportUnlisted("stream",new URL(this.#state.url));return Reflect.construct(NativeEventSource,[url,init],new.target)}this.#state.withCredentials=Boolean(init?.
+withCredentials);this.#transport=init?.replayTransport;randomId();this.#connect()}get[Symbol.toStringTag](){return"EventSource"}get CONNECTING(){return _ReplayEventSource.
+CONNECTING}get OPEN(){return _ReplayEventSource.OPEN}get CLOSED(){return _ReplayEventSource.CLOSED}get url(){return#state in this?this.#state.url:Reflect.get(NativeEventSource.
+prototype,"url",this)}get withCredentials(){return#state in this?this.#state.withCredentials:Reflect.get(NativeEventSource.prototype,"withCredentials",this)}get readyState(){
+return#state in this?this.#state.readyState:Reflect.get(NativeEventSource.prototype,"readyState",this)}get onopen(){return eventHandler(this,"open")}set onopen(handler){
+setEventHandler(this,"open",handler)}get onmessage(){return eventHandler(this,"message")}set onmessage(handler){setEventHandler(this,"message",handler)}get onerror(){
+return eventHandler(this,"error")}set onerror(handler){setEventHandler(this,"error",handler)}close(){if(!(#state in this))return NativeEventSource.prototype.close.
+call(this);this.#state.readyState=this.CLOSED;this.#request?.abort();clearTimeout(this.#timer)}async#connect(){this.#request=new AbortController;const reconnects=await this.#receive(
+this.#request.signal).catch(()=>true);this.#request.abort();await this.#dispatch(new Event("error"),reconnects?this.CONNECTING:this.CLOSED);if(this.#state.readyState===
+this.CLOSED)return;this.#timer=setTimeout(()=>this.#connect(),Math.min(this.#state.retryMs,RECONNECT_MS.max))}async#receive(signal){const{url,withCredentials,lastEventId}=this.#state;
+const headers=new Headers({Accept:"text/event-stream"});if(lastEventId)headers.set("Last-Event-ID",String.fromCharCode(...new TextEncoder().encode(lastEventId)));
+const credentials=withCredentials?"include":"same-origin";const replayTransport=this.#transport;const response=await replayFetch(url,{headers,signal,cache:"no-s\
+tore",credentials,replayTransport});const isEventStream=/(^|,\s*)text\/event-stream\s*(;|$)/i.test(response.headers.get("content-type")??"");if(response.status!==
+200||!isEventStream||!response.body)return false;const{origin}=new URL(response.url||url);const parser=new EventParser(this.#state);const body=response.body.getReader();
+this.#dispatch(new Event("open"),this.OPEN);for(let read=await body.read();!read.done;read=await body.read()){const events=Array.from(parser.parse(read.value),({
+type,...fields})=>messageEvent(type,{...fields,origin}));await Promise.all(events.map(event=>this.#dispatch(event,this.OPEN)))}return true}async#dispatch(event,readyState){
+await new Promise(resolve=>queueTask(()=>resolve(void 0)));if(this.#state.readyState===this.CLOSED)return;this.#state.readyState=readyState;super.dispatchEvent(
+event)}};var ENGINE_OFFLINE_LISTENER=/onClose["'`]transportclose|closing%dconnectionsbecausethenetworkwaslost|^(function|=>)\{[\w$]+\.forEach(function)?([\w$]+)(=>|\{return)\3[;}]+$/;
 var PLAIN_EVENT=/^42(\/[^,]*,)?\[/;var CARRY_MS={limit:3e4,connecting:1e3};var EventCarrier=class _EventCarrier{static#waiting=new Map;unsent=[];#key;#send;constructor(url,send){
 this.#key=url.href.replace(/&(sid|t)=[^&]*/g,"");this.#send=send}socketClosed(){const events=this.unsent.map(String).filter(text=>PLAIN_EVENT.test(text));if(events.
 length>0)_EventCarrier.#waiting.set(this.#key,{events,until:Date.now()+CARRY_MS.limit});this.#key=""}observe(packet){if(typeof packet!=="string"||!_EventCarrier.#waiting.
