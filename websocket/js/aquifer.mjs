@@ -793,7 +793,8 @@ export class Session {
  * } & EventTarget} SocketTarget
  */
 
-/** @type {new () => SocketTarget} The module must also load in older releases of React Native, which lack the class. */
+// The module must also load in older releases of React Native, which have no EventTarget.
+/** @type {new () => SocketTarget} */
 const SocketEventTarget = /** @type {never} */ (globalThis.EventTarget ?? Object);
 
 /** The constants and the event handlers of the standard class. */
@@ -1700,7 +1701,7 @@ function byteLength(text) {
 
 // crypto.randomUUID is missing from pages without TLS.
 function randomId() {
-  if (!globalThis.crypto?.getRandomValues) throw new TypeError(NEEDS_CRYPTO); // an ID may be a secret
+  if (!globalThis.crypto?.getRandomValues) throw new TypeError(NEEDS_CRYPTO); // Math.random is guessable
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 

@@ -116,7 +116,8 @@ export class ReplayEventSource extends SourceEventTarget {
     const body = response.body.getReader();
     this.#dispatch(new Event("open"), this.OPEN);
     for (let read = await body.read(); !read.done; read = await body.read()) {
-      const events = Array.from(parser.parse(read.value), ({ type, ...fields }) => messageEvent(type, { ...fields, origin }));
+      const parsed = parser.parse(read.value);
+      const events = Array.from(parsed, ({ type, ...fields }) => messageEvent(type, { ...fields, origin }));
       await Promise.all(events.map((event) => this.#dispatch(event, this.OPEN)));
     }
     return true;

@@ -51,8 +51,9 @@ export function requestToMark(input, init) {
   if (globalThis.navigator?.onLine === false && !init?.replayName) return undefined;
   if (!init?.replayTransport && !globalFetchStreams()) return undefined;
   try {
-    // The tag identifies a Request of another frame. React Native's has none.
-    const isRequest = input instanceof Request || Object.prototype.toString.call(input) === "[object Request]";
+    // Unlike instanceof, the tag also identifies a Request of another frame. React Native's has none.
+    const tag = Object.prototype.toString.call(input);
+    const isRequest = REACT_NATIVE ? input instanceof Request : tag === "[object Request]";
     const request = isRequest ? /** @type {Request} */ (input) : undefined;
     const url = absoluteUrl(request?.url ?? String(input));
     url.hash = "";
@@ -74,7 +75,10 @@ export function requestToMark(input, init) {
   }
 }
 
-/** Warns once if it may not. React Native's own fetch returns only whole responses, and Expo marks its replacement. */
+/**
+ * Reports whether the global fetch is known to stream, and warns once if not. React Native's own returns only whole
+ * responses. Expo puts a symbol on its replacement.
+ */
 function globalFetchStreams() {
   if (!REACT_NATIVE || Symbol.for("expo.builtin") in transport()) return true;
   if (!warnedOfTransport) console.warn("Aquifer: to resume responses, pass the fetch of expo/fetch as replayTransport");

@@ -40,7 +40,8 @@ export function pageResponse(reader, { response, kept }, url, init) {
   if (location && (init.redirect !== "manual" || globalThis.location)) return followRedirect(new URL(location, url), url, init);
   const body = response.body && bodyStream(chunks, reader, init.signal);
   // The constructor rejects some statuses that fetch returns with a body.
-  const built = streamedResponse(body, { headers, status: status > 599 || [204, 205, 304].includes(status) ? 200 : status });
+  const acceptedStatus = status > 599 || [204, 205, 304].includes(status) ? 200 : status;
+  const built = streamedResponse(body, { headers, status: acceptedStatus });
   return withFields(built, { ...fields, status, ok: status < 300, statusText, redirected, type }, (error) => {
     // Chromium reports each failure of a built body as a TypeError, and Firefox as an AbortError.
     throwIfAborted(init.signal);

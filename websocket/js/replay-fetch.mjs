@@ -9,7 +9,7 @@ import { loadState, StreamHandle, transport } from "./stream-handle.mjs";
 
 /**
  * The options of fetch. replayName stores the request in the tab for resumeAnswer, and leaving the page then does not cancel it.
- * replayTransport replaces the global fetch, as with that of expo/fetch.
+ * replayTransport is the fetch to use instead of the global one, such as that of expo/fetch.
  *
  * @typedef {import("./stream-handle.mjs").TransportInit & { replayName?: string }} ReplayInit
  */

@@ -236,7 +236,8 @@ export class StreamHandle {
   async #send({ href }, secret, init) {
     const headers = { ...this.#login, [`${STREAM_HEADER}-secret`]: secret };
     const send = this.#fetch; // a browser's fetch rejects another receiver
-    const response = await send(href, { ...init, headers, cache: "no-store", redirect: "manual" }).catch(() => undefined);
+    const sending = send(href, { ...init, headers, cache: "no-store", redirect: "manual" });
+    const response = await sending.catch(() => undefined);
     if (!response || init.signal?.aborted) return undefined;
     // A service worker's offline response is a cached page with another URL, or one that it has built.
     const built = globalThis.navigator?.serviceWorker?.controller && response.status > 0 && !response.headers.has("date");

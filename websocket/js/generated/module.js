@@ -1731,7 +1731,8 @@ var StreamHandle = class _StreamHandle {
   async #send({ href }, secret, init) {
     const headers = { ...this.#login, [`${STREAM_HEADER}-secret`]: secret };
     const send = this.#fetch;
-    const response = await send(href, { ...init, headers, cache: "no-store", redirect: "manual" }).catch(() => void 0);
+    const sending = send(href, { ...init, headers, cache: "no-store", redirect: "manual" });
+    const response = await sending.catch(() => void 0);
     if (!response || init.signal?.aborted) return void 0;
     const built = globalThis.navigator?.serviceWorker?.controller && response.status > 0 && !response.headers.has("date");
     return this.isEchoedBy(response) || response.url === href && !built ? response : void 0;
@@ -1803,7 +1804,8 @@ function requestToMark(input, init) {
   if (globalThis.navigator?.onLine === false && !init?.replayName) return void 0;
   if (!init?.replayTransport && !globalFetchStreams()) return void 0;
   try {
-    const isRequest = input instanceof Request || Object.prototype.toString.call(input) === "[object Request]";
+    const tag = Object.prototype.toString.call(input);
+    const isRequest = REACT_NATIVE ? input instanceof Request : tag === "[object Request]";
     const request = isRequest ? (
       /** @type {Request} */
       input
@@ -2291,7 +2293,8 @@ function pageResponse(reader, { response, kept }, url, init) {
   const location2 = original && status >= 301 && status <= 303 && headers.get("location");
   if (location2 && (init.redirect !== "manual" || globalThis.location)) return followRedirect(new URL(location2, url), url, init);
   const body = response.body && bodyStream(chunks, reader, init.signal);
-  const built = streamedResponse(body, { headers, status: status > 599 || [204, 205, 304].includes(status) ? 200 : status });
+  const acceptedStatus = status > 599 || [204, 205, 304].includes(status) ? 200 : status;
+  const built = streamedResponse(body, { headers, status: acceptedStatus });
   return withFields(built, { ...fields, status, ok: status < 300, statusText, redirected, type }, (error) => {
     throwIfAborted(init.signal);
     throw error.name === "AbortError" ? reader.error ?? error : error;
@@ -2502,7 +2505,8 @@ var ReplayEventSource = class _ReplayEventSource extends SourceEventTarget {
     const body = response.body.getReader();
     this.#dispatch(new Event("open"), this.OPEN);
     for (let read = await body.read(); !read.done; read = await body.read()) {
-      const events = Array.from(parser.parse(read.value), ({ type, ...fields }) => messageEvent(type, { ...fields, origin }));
+      const parsed = parser.parse(read.value);
+      const events = Array.from(parsed, ({ type, ...fields }) => messageEvent(type, { ...fields, origin }));
       await Promise.all(events.map((event) => this.#dispatch(event, this.OPEN)));
     }
     return true;

@@ -262,11 +262,11 @@ ST",keepalive:true})}async cancelOnce(){const attempt=new AbortController;const 
 this.#url("/cancel"),this.state.secrets.join(),{method:"POST",keepalive:true,signal:attempt.signal});await response?.arrayBuffer().catch(()=>{});clearTimeout(timer);
 return response}#url(action){const url=new URL(`${new URL(this.state.url).origin}${SITE_FOLDER}/.aquifer/streams/${this.state.id}${action}`);const node=this.state.
 node??this.#pendingAt;if(node)url.searchParams.set("node",node);return url}async#send({href},secret,init){const headers={...this.#login,[`${STREAM_HEADER}-secre\
-t`]:secret};const send=this.#fetch;const response=await send(href,{...init,headers,cache:"no-store",redirect:"manual"}).catch(()=>void 0);if(!response||init.signal?.
-aborted)return void 0;const built=globalThis.navigator?.serviceWorker?.controller&&response.status>0&&!response.headers.has("date");return this.isEchoedBy(response)||
-response.url===href&&!built?response:void 0}};function backgroundSleep(ms){return new Promise(resolve=>Object(setTimeout(resolve,ms)).unref?.())}function loadState(name){
-try{return JSON.parse(sessionStorage.getItem(STORAGE_PREFIX+name)??"null")}catch{return null}}function storeState(name,state){try{sessionStorage.setItem(STORAGE_PREFIX+
-name,JSON.stringify(state))}catch{}}var MAX_REPORTED=20;var excluded=[];var listed=["/"];var reported=new Set;function readPaths(dataset){excluded=pathList("exclude",dataset.exclude??"");listed=dataset.
+t`]:secret};const send=this.#fetch;const sending=send(href,{...init,headers,cache:"no-store",redirect:"manual"});const response=await sending.catch(()=>void 0);
+if(!response||init.signal?.aborted)return void 0;const built=globalThis.navigator?.serviceWorker?.controller&&response.status>0&&!response.headers.has("date");return this.
+isEchoedBy(response)||response.url===href&&!built?response:void 0}};function backgroundSleep(ms){return new Promise(resolve=>Object(setTimeout(resolve,ms)).unref?.())}
+function loadState(name){try{return JSON.parse(sessionStorage.getItem(STORAGE_PREFIX+name)??"null")}catch{return null}}function storeState(name,state){try{sessionStorage.
+setItem(STORAGE_PREFIX+name,JSON.stringify(state))}catch{}}var MAX_REPORTED=20;var excluded=[];var listed=["/"];var reported=new Set;function readPaths(dataset){excluded=pathList("exclude",dataset.exclude??"");listed=dataset.
 paths===void 0?void 0:pathList("paths",dataset.paths)}function isExcluded(pathname){return matches(excluded,pathname)}function isListed(pathname){return matches(
 listed??[],pathname)}function isCovered(pathname){return!isExcluded(pathname)&&(!listed||isListed(pathname))}function reportUnlisted(kind,{host,pathname}){if(isCovered(
 pathname)||isExcluded(pathname)||host!==location.host)return;if(reported.has(pathname)||reported.size>=MAX_REPORTED)return;reported.add(pathname);console.info(`\
@@ -280,10 +280,10 @@ function absoluteUrl(address){return new URL(address,globalThis.document?.baseUR
 location&&!REACT_NATIVE;const foreign=inPage&&url.origin!==(globalThis.origin??location.origin);if(foreign||!/^https?:$/.test(url.protocol)||url.username)return false;
 if(named?isExcluded(url.pathname):!isCovered(url.pathname))return false;if([url.href,url.origin+url.pathname].some(key=>(exemptions.get(key)??0)>Date.now()))return false;
 return![...url.searchParams.keys()].some(name=>name==="aqueduct_stream"||SIGNATURE_NAME.test(name))}function requestToMark(input,init){if(globalThis.navigator?.
-onLine===false&&!init?.replayName)return void 0;if(!init?.replayTransport&&!globalFetchStreams())return void 0;try{const isRequest=input instanceof Request||Object.
-prototype.toString.call(input)==="[object Request]";const request=isRequest?input:void 0;const url=absoluteUrl(request?.url??String(input));url.hash="";if(!mayMarkUrl(
-url,Boolean(init?.replayName)))return void 0;const options=mergeOptions(request,init??{});if(!mayMarkOptions(options))return void 0;const headers=new Headers(options.
-headers);const method=options.method?.toUpperCase()??"GET";const wantsStream=Boolean(init?.replayName)||STREAM_TYPES.test(headers.get("accept")??"");if(isSigned(
+onLine===false&&!init?.replayName)return void 0;if(!init?.replayTransport&&!globalFetchStreams())return void 0;try{const tag=Object.prototype.toString.call(input);
+const isRequest=REACT_NATIVE?input instanceof Request:tag==="[object Request]";const request=isRequest?input:void 0;const url=absoluteUrl(request?.url??String(input));
+url.hash="";if(!mayMarkUrl(url,Boolean(init?.replayName)))return void 0;const options=mergeOptions(request,init??{});if(!mayMarkOptions(options))return void 0;const headers=new Headers(
+options.headers);const method=options.method?.toUpperCase()??"GET";const wantsStream=Boolean(init?.replayName)||STREAM_TYPES.test(headers.get("accept")??"");if(isSigned(
 headers)||!(method==="POST"||method==="GET"&&wantsStream))return void 0;const ordinary=!wantsStream&&!isListed(url.pathname);if(!request||method==="GET"||request.
 body===null||(options.body??null)!==null)return{url,options,ordinary};if(!wantsStream&&!TEXT_TYPES.test(headers.get("content-type")??""))return void 0;const body=new Request(
 request,{method,mode:"no-cors"});return{url,options:{...options,headers},ordinary,body}}catch{return void 0}}function globalFetchStreams(){if(!REACT_NATIVE||Symbol.
@@ -360,11 +360,11 @@ if(!kept)return withFields(response,fields);let{status,statusText,redirected,typ
 for(const[name,value]of new URLSearchParams(original)){if(name==="status")status=Number(value);else if(value)headers.set(name,value);else headers.delete(name)}if(status!==
 response.status)statusText="";fields.url=url}const chunks=readAhead(reader);const location2=original&&status>=301&&status<=303&&headers.get("location");if(location2&&
 (init.redirect!=="manual"||globalThis.location))return followRedirect(new URL(location2,url),url,init);const body=response.body&&bodyStream(chunks,reader,init.signal);
-const built=streamedResponse(body,{headers,status:status>599||[204,205,304].includes(status)?200:status});return withFields(built,{...fields,status,ok:status<300,
-statusText,redirected,type},error=>{throwIfAborted(init.signal);throw error.name==="AbortError"?reader.error??error:error})}function withFields(response,fields,rethrow){
-const clone=response.clone.bind(response);const members={...fields,clone:()=>withFields(clone(),fields,rethrow)};for(const name of BODY_METHODS){const consume=rethrow&&
-Reflect.get(response,name);if(consume)members[name]=()=>consume.call(response).catch(rethrow)}for(const[name,value]of Object.entries(members))Object.defineProperty(
-response,name,{value,configurable:true,writable:true});return response}function readAhead(reader){const source={async pull(controller){const chunk=await reader.
+const acceptedStatus=status>599||[204,205,304].includes(status)?200:status;const built=streamedResponse(body,{headers,status:acceptedStatus});return withFields(
+built,{...fields,status,ok:status<300,statusText,redirected,type},error=>{throwIfAborted(init.signal);throw error.name==="AbortError"?reader.error??error:error})}
+function withFields(response,fields,rethrow){const clone=response.clone.bind(response);const members={...fields,clone:()=>withFields(clone(),fields,rethrow)};for(const name of BODY_METHODS){
+const consume=rethrow&&Reflect.get(response,name);if(consume)members[name]=()=>consume.call(response).catch(rethrow)}for(const[name,value]of Object.entries(members))
+Object.defineProperty(response,name,{value,configurable:true,writable:true});return response}function readAhead(reader){const source={async pull(controller){const chunk=await reader.
 read().catch(()=>void 0);if(chunk)controller.enqueue(chunk);else controller.close()}};return new ReadableStream(source,{highWaterMark:READ_AHEAD_BYTES,size:chunk=>chunk.
 length}).getReader()}function bodyStream(chunks,reader,signal){const source={type:"bytes",cancel:()=>reader.cancel(),async pull(controller){const{value}=await chunks.
 read();throwIfAborted(signal);if(value)return controller.enqueue(new Uint8Array(value));if(reader.error)throw reader.error;controller.close();controller.byobRequest?.
@@ -395,8 +395,8 @@ const headers=new Headers({Accept:"text/event-stream"});if(lastEventId)headers.s
 const credentials=withCredentials?"include":"same-origin";const replayTransport=this.#transport;const response=await replayFetch(url,{headers,signal,cache:"no-s\
 tore",credentials,replayTransport});const isEventStream=/(^|,\s*)text\/event-stream\s*(;|$)/i.test(response.headers.get("content-type")??"");if(response.status!==
 200||!isEventStream||!response.body)return false;const{origin}=new URL(response.url||url);const parser=new EventParser(this.#state);const body=response.body.getReader();
-this.#dispatch(new Event("open"),this.OPEN);for(let read=await body.read();!read.done;read=await body.read()){const events=Array.from(parser.parse(read.value),({
-type,...fields})=>messageEvent(type,{...fields,origin}));await Promise.all(events.map(event=>this.#dispatch(event,this.OPEN)))}return true}async#dispatch(event,readyState){
+this.#dispatch(new Event("open"),this.OPEN);for(let read=await body.read();!read.done;read=await body.read()){const parsed=parser.parse(read.value);const events=Array.
+from(parsed,({type,...fields})=>messageEvent(type,{...fields,origin}));await Promise.all(events.map(event=>this.#dispatch(event,this.OPEN)))}return true}async#dispatch(event,readyState){
 await new Promise(resolve=>queueTask(()=>resolve(void 0)));if(this.#state.readyState===this.CLOSED)return;this.#state.readyState=readyState;super.dispatchEvent(
 event)}};var ENGINE_OFFLINE_LISTENER=/onClose["'`]transportclose|closing%dconnectionsbecausethenetworkwaslost|^(function|=>)\{[\w$]+\.forEach(function)?([\w$]+)(=>|\{return)\3[;}]+$/;
 var PLAIN_EVENT=/^42(\/[^,]*,)?\[/;var CARRY_MS={limit:3e4,connecting:1e3};var EventCarrier=class _EventCarrier{static#waiting=new Map;unsent=[];#key;#send;constructor(url,send){
