@@ -127,6 +127,7 @@ func (h *handler) selectLocal(ctx context.Context, f jobFilter) (found selection
 		for _, s := range got.Jobs {
 			if f.match(s) {
 				v := h.summaryOf(s)
+				v.Region = h.Region
 				_, v.Progress = h.progressOf(ctx, s) // the rest stays as the filter has matched it
 				found.jobs = append(found.jobs, selected{s.Job.ID, v})
 			}

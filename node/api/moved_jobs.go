@@ -71,7 +71,7 @@ func (h *handler) withMovedJobs(ctx context.Context, f jobFilter, own selection)
 }
 
 func (h *handler) selectMovedTo(ctx context.Context, moves moveTracker, region string, f jobFilter) selection {
-	found, err := selectAtPeer(ctx, h.otherRegions(), region, "/jobs?"+f.params.Encode())
+	found, err := selectAtPeer(ctx, h.otherRegions(), region, region, "/jobs?"+f.params.Encode())
 	ours, theirs := moves.Tags(region)
 	found.jobs = slices.DeleteFunc(found.jobs, func(j selected) bool {
 		tag := j.id.NodeTag()

@@ -28,12 +28,47 @@ type Stats struct {
 	Cancelled int64 `json:"cancelled"` // jobs that were cancelled
 }
 
+func (s *Stats) add(other Stats) {
+	s.StartedAt = max(s.StartedAt, other.StartedAt)
+	s.Accepted += other.Accepted
+	s.Released += other.Released
+	s.Failed += other.Failed
+	s.FailedAttempts += other.FailedAttempts
+	s.Completed += other.Completed
+	s.Cancelled += other.Cancelled
+	s.Backlog += other.Backlog
+	s.Delayed += other.Delayed
+	s.InFlight += other.InFlight
+	s.PendingWebhooks += other.PendingWebhooks
+}
+
 // statsReport is the body of GET /stats. With a scope, the numbers of unfinished jobs and webhooks are sums. The counters stay
 // those of this node, because their sum would fall whenever a node stops.
 type statsReport struct {
 	Stats
-	MissingNodes []string `json:"missing_nodes,omitempty"`
+	// Sums has every total added up, and is present with a scope. Its StartedAt is that of the latest start.
+	Sums         *statsSums `json:"sums,omitzero"`
+	MissingNodes []string   `json:"missing_nodes,omitempty"`
 	coverage
+}
+
+// statsSums adds up the nodes that have reported. Two of them give a rate only if they cover the same processes.
+type statsSums struct {
+	Stats
+	// Partial is set if the sums lack a region that has reported, because it runs an earlier release.
+	Partial bool `json:"partial,omitzero"`
+}
+
+// addReport adds a member or a region.
+func (s *statsSums) addReport(report statsReport) {
+	switch {
+	case report.Sums != nil:
+		s.add(report.Sums.Stats)
+	case report.Nodes > 1:
+		s.Partial = true
+	default:
+		s.add(report.Stats)
+	}
 }
 
 // stats serves GET /stats.
@@ -47,20 +82,12 @@ func (h *handler) stats(w http.ResponseWriter, r *http.Request) int {
 	if scope != "" {
 		var parts []statsReport
 		parts, s.coverage, s.MissingNodes = gather(r.Context(), h, scope, "/stats?", s)
+		s.Sums = &statsSums{Stats: s.Stats}
 		for _, p := range parts[1:] {
+			s.Sums.addReport(p)
 			s.Backlog, s.Delayed, s.InFlight = s.Backlog+p.Backlog, s.Delayed+p.Delayed, s.InFlight+p.InFlight
 			s.PendingWebhooks, s.MissingNodes = s.PendingWebhooks+p.PendingWebhooks, append(s.MissingNodes, p.MissingNodes...)
 		}
 	}
 	return writeJSON(w, http.StatusOK, s)
-}
-
-// statsHistory serves GET /stats/history.
-func (h *handler) statsHistory(w http.ResponseWriter, _ *http.Request) int {
-	return writeJSON(w, http.StatusOK, statsSamples{h.StatsHistory()})
-}
-
-// statsSamples is the body of GET /stats/history.
-type statsSamples struct {
-	Samples []Stats `json:"samples"`
 }

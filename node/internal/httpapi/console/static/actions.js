@@ -38,7 +38,7 @@ export function actionButton(label, action, attributes = {}) {
   return h("button", { onclick, ...attributes }, label);
 }
 
-/** Opens a modal form that passes its fields' values to action. The form stays open and shows the error if action fails. */
+/** Opens and returns a modal form that passes its values to action. It stays open with the error if action fails. */
 export function openDialog({ title, text, fields, submit, danger, action }) {
   const error = h("p", { class: "error", role: "alert" });
   const onsubmit = (event) => {
@@ -47,7 +47,7 @@ export function openDialog({ title, text, fields, submit, danger, action }) {
       const message = await action(Object.fromEntries(new FormData(event.target)));
       dialog.close();
       return message;
-    }, (message) => render(error, message));
+    }, (message) => (dialog.open ? render(error, message) : toast("bad", `${submit}:`, message)));
   };
   const dialog = h("dialog", { "aria-label": title }, h("form", { class: "form", onsubmit },
     h("h2", {}, title), h("p", { class: "muted" }, text), fields, error,
@@ -57,4 +57,5 @@ export function openDialog({ title, text, fields, submit, danger, action }) {
   dialog.onclose = () => dialog.remove();
   document.body.append(dialog);
   dialog.showModal();
+  return dialog;
 }

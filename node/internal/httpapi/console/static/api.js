@@ -1,9 +1,8 @@
 // Calls the node's HTTP API, with the token that the operator entered in this tab.
 
-import { plural } from "./format.js";
-
 const tokenKey = "aquifer.token";
 const timeoutMS = 15_000;
+const changeTimeoutMS = 150_000; // the node waits two minutes for another region to change a page of jobs
 const base = new URL("..", import.meta.url); // relative, so that a proxy may serve the node under a path prefix
 
 export const apiURL = (path) => new URL(path, base);
@@ -14,11 +13,12 @@ export const token = {
   clear: () => sessionStorage.removeItem(tokenKey),
 };
 
-/** A failed request. status is 0 if the node did not respond. */
+/** A failed request. status is 0 if the node did not respond. retryMS is how long to wait before a repeat. */
 export class APIError extends Error {
-  constructor(status, message) {
+  constructor(status, message, retryMS) {
     super(message);
     this.status = status;
+    this.retryMS = retryMS;
   }
 }
 
@@ -34,25 +34,9 @@ export const post = (path, body) => request("POST", path, JSON.stringify(body));
 export const put = (path, body) => request("PUT", path, JSON.stringify(body));
 export const remove = (path) => request("DELETE", path);
 
-/** Posts a filter until its last page, and returns the number of items in the pages' lists with noun, such as "2 webhooks". */
-export async function postPages(path, filter, list, noun, body) {
-  const skipped = new Set();
-  let done = 0;
-  let cursor;
-  try {
-    do {
-      const page = await post(path + query({ ...filter, cursor }), body);
-      done += page[list].length;
-      for (const node of page.skipped_nodes ?? []) skipped.add(`${node.node_id.includes(" ") ? "" : "node "}${node.node_id} was skipped: ${node.error}`);
-      cursor = page.next_cursor;
-    } while (cursor);
-    if (skipped.size > 0) throw new APIError(0, [...skipped].join("; "));
-  } catch (error) {
-    if (done > 0) error.message = `Stopped after ${plural(done, noun)}: ${error.message}`;
-    throw error;
-  }
-  return plural(done, noun);
-}
+/** Changes one page of the jobs that match a filter. */
+export const postPage = (path, filter, body) =>
+  request("POST", path + query(filter), JSON.stringify(body), "json", changeTimeoutMS);
 
 export const openStream = (path, signal) => fetch(apiURL(path), { headers: tokenHeader(), cache: "no-store", signal });
 
@@ -65,8 +49,8 @@ export async function download(path, filename) {
   setTimeout(URL.revokeObjectURL, timeoutMS, url);
 }
 
-async function request(method, path, body, format = "json") {
-  const signal = format === "blob" ? undefined : AbortSignal.timeout(timeoutMS); // a download may take minutes
+async function request(method, path, body, format = "json", limitMS = timeoutMS) {
+  const signal = format === "blob" ? undefined : AbortSignal.timeout(limitMS); // a download may take minutes
   let response;
   try {
     response = await fetch(apiURL(path), { method, headers: tokenHeader(), body, cache: "no-store", signal });
@@ -76,5 +60,6 @@ async function request(method, path, body, format = "json") {
   const data = await response[response.ok ? format : "json"]().catch(() => null); // a proxy's error page is not JSON
   if (response.ok && data) return data;
   if (response.ok && format === "blob") throw new APIError(0, "the response was cut off");
-  throw new APIError(response.status, data?.error ?? `unexpected response with status ${response.status}`);
+  const retryMS = 1000 * (Number(response.headers.get("Retry-After")) || 1);
+  throw new APIError(response.status, data?.error ?? `unexpected response with status ${response.status}`, retryMS);
 }

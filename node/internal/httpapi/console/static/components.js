@@ -6,7 +6,7 @@ import { navigate } from "./router.js";
 const tones = new Map(Object.entries({
   good: ["running", "completed", "delivered", "active", "live", "healthy"],
   info: ["queued", "waiting", "pending"],
-  warn: ["paused", "draining", "unreachable", "breaker open", "no members", "overloaded"],
+  warn: ["paused", "draining", "unreachable", "no members", "overloaded"],
   bad: ["failed", "rejected", "offline", "down", "hung", "failing", "slow", "bad key", "no credit"],
 }).flatMap(([tone, states]) => states.map((state) => [state, tone])));
 

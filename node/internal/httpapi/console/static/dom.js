@@ -17,8 +17,8 @@ export function h(tag, attributes, ...children) {
 export const isPresent = (value) => value !== null && value !== undefined && value !== false;
 
 /**
- * Makes children the content of parent. Existing nodes are updated in place, so that the focus, the text selection and
- * typed input survive a refresh. An element with data-key is reused only for the same key.
+ * Makes children the content of parent. Existing nodes are updated in place, so that the focus, the text selection,
+ * open details and typed input survive a refresh. An element with data-key is reused only for the same key.
  */
 export function render(parent, ...children) {
   const focused = document.activeElement;
@@ -46,7 +46,7 @@ function update(node, model) {
     return node;
   }
   for (const name of node.getAttributeNames()) {
-    if (!model.hasAttribute(name)) node.removeAttribute(name);
+    if (!model.hasAttribute(name) && name !== "open") node.removeAttribute(name);
   }
   for (const { name, value } of model.attributes) {
     if (node.getAttribute(name) !== value) node.setAttribute(name, value);

@@ -10,7 +10,6 @@ import { get, token } from "./api.js";
 import { badge, empty, link, notice } from "./components.js";
 import { render } from "./dom.js";
 import { currentRoute, href, reload } from "./router.js";
-import { addSample, samples } from "./samples.js";
 import * as batches from "./views/batches.js";
 import * as cluster from "./views/cluster.js";
 import * as job from "./views/job.js";
@@ -54,8 +53,6 @@ async function refresh({ force = false } = {}) {
   try {
     const [stats, data] = await Promise.all([loadStats(), reuse ? shown.data : page.load(route, polled)]);
     if (thisRefresh !== latestRefresh) return;
-    if (stats.started_at) addSample(stats);
-    else samples.length = 0; // an earlier token has read them
     showPage({ hash, page, data }, { ...route, stats });
   } catch (error) {
     if (thisRefresh !== latestRefresh) return;

@@ -1,31 +1,25 @@
-// Keeps the last hour of the node's totals, with their rates: the node's own history, and then each response of GET /stats.
-
-import { get } from "./api.js";
+// Keeps the last hour of a scope's totals, with their rates: the nodes' history, and then each response of GET /stats.
 
 const retentionMS = 60 * 60_000;
 const rateWindowMS = 4500; // a shorter one shows 50 calls a minute as spikes between 0 and 1
 const counters = { acceptedRate: "accepted", releasedRate: "released", failedRate: "failed", failedAttemptRate: "failed_attempts" };
 
-/** The samples, oldest first. Each sample but the first has the rates in counters, per second. */
-export const samples = [];
+/** Returns the samples of a response of GET /stats/history, oldest first. */
+export const samplesOf = (history) => history.samples.reduce(append, []);
 
-/** Replaces the samples with the node's history. */
-export async function loadHistory() {
-  const history = await get("stats/history");
-  samples.length = 0;
-  history.samples.forEach(addSample);
+/** Adds a response of GET /stats with a scope to samples, and returns those. */
+export function addReport(samples, report) {
+  const { sums, backlog, nodes, missing_nodes: missing } = report;
+  return append(samples, { ...sums, backlog, processes: [sums.started_at, sums.partial, nodes, missing].join() });
 }
 
-export function addSample(stats) {
-  if (samples.at(-1)?.started_at !== stats.started_at) samples.length = 0; // the counters belong to another process
-  while (samples[0]?.time < stats.time - retentionMS) samples.shift();
-  if (samples.length === 0) {
-    samples.push(stats);
-    return;
-  }
-  if (stats.time - samples.at(-1).time < 500) return;
-  const base = samples.findLast((sample) => stats.time - sample.time >= rateWindowMS) ?? samples[0];
-  const seconds = (stats.time - base.time) / 1000;
-  const rates = Object.entries(counters).map(([rate, total]) => [rate, (stats[total] - base[total]) / seconds]);
-  samples.push({ ...stats, ...Object.fromEntries(rates) });
+/** A sample gets the rates in counters, per second, if an earlier one has added up the same processes. */
+function append(samples, sample) {
+  while (samples[0]?.time < sample.time - retentionMS) samples.shift();
+  const comparable = samples.slice(samples.findLastIndex((s) => s.processes !== sample.processes) + 1);
+  const base = comparable.findLast((s) => sample.time - s.time >= rateWindowMS) ?? comparable[0];
+  const seconds = (sample.time - base?.time) / 1000;
+  const rates = Object.entries(counters).map(([rate, total]) => [rate, (sample[total] - base?.[total]) / seconds]);
+  samples.push({ ...sample, ...(seconds >= 0.5 && Object.fromEntries(rates)) });
+  return samples;
 }

@@ -26,4 +26,4 @@ export function covered({ scope: reported, region, nodes }) {
 }
 
 /** Says which nodes an action changes. */
-export const inScope = (of = scope()) => (of === "fleet" ? "in all regions" : "in this region");
+export const inScope = (of = scope()) => ({ fleet: "in all regions", node: "on this node" })[of] ?? "in this region";

@@ -36,7 +36,7 @@ paths:
       operationId: getStats
       tags: [node]
       summary: Get the node's totals
-      description: With a scope, `backlog`, `delayed`, `in_flight` and `pending_webhooks` are sums. The counters stay those of this node.
+      description: With a scope, `backlog`, `delayed`, `in_flight` and `pending_webhooks` are sums. The counters stay those of this node, and `sums` adds up all totals.
       parameters:
         - {$ref: "#/components/parameters/ReportScope"}
       responses:
@@ -52,12 +52,16 @@ paths:
       operationId: getStatsHistory
       tags: [node]
       summary: Get the totals of the last hour
+      description: With a scope, each sample adds up the nodes that respond now. A region of an earlier release is missing.
+      parameters:
+        - {$ref: "#/components/parameters/ReportScope"}
       responses:
         "200":
           description: One sample for every 5 seconds, oldest first. A restart clears them.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/StatsHistory"}
+        "400": {$ref: "#/components/responses/Invalid"}
         default: {$ref: "#/components/responses/Error"}
   /metrics:
     get:
@@ -124,11 +128,37 @@ components:
         nodes: {type: integer, description: "With a scope, the number of nodes that have reported."}
         left_out: {$ref: "#/components/schemas/LeftOut"}
         missing_nodes: {type: array, description: The nodes and regions in the scope that have not reported., items: {type: string}}
+        sums: {$ref: "#/components/schemas/StatsSums"}
+    StatsSums:
+      type: object
+      description: >-
+        With a scope, the totals of the nodes that have reported. The counters fall when a node stops, so two responses give
+        a rate only if they have the same `started_at`, `nodes` and `missing_nodes`.
+      properties:
+        time: {type: integer, format: int64, description: When the totals were read.}
+        started_at: {type: integer, format: int64, description: The latest start of a node.}
+        draining: {type: boolean, description: The node that responds is shutting down.}
+        accepted: {type: integer, format: int64, description: "New jobs stored, without duplicates."}
+        released: {type: integer, format: int64, description: Attempts that have ended. A retry counts again.}
+        failed: {type: integer, format: int64, description: "Jobs that have failed, without cancelled jobs."}
+        failed_attempts: {type: integer, format: int64, description: Attempts without a response or with a status of 400 or more.}
+        backlog: {type: integer, description: "Unfinished jobs, without delayed jobs."}
+        delayed: {type: integer}
+        in_flight: {type: integer}
+        pending_webhooks: {type: integer}
+        completed: {type: integer, format: int64, description: Jobs that have completed.}
+        cancelled: {type: integer, format: int64, description: Jobs that were cancelled.}
+        partial: {type: boolean, description: The sums lack a region that runs an earlier release.}
     StatsHistory:
       type: object
       required: [samples]
       properties:
         samples: {type: array, items: {$ref: "#/components/schemas/Stats"}}
+        scope: {type: string, enum: [node, region, fleet]}
+        region: {type: string, description: "With a scope, the region of the node that responds."}
+        nodes: {type: integer, description: "With a scope, the number of nodes that have reported."}
+        left_out: {$ref: "#/components/schemas/LeftOut"}
+        missing_nodes: {type: array, description: The nodes and regions in the scope that have not reported., items: {type: string}}
     Health:
       type: object
       description: An optional section is present only if its feature is on.

@@ -282,6 +282,7 @@ components:
         headers: {$ref: "#/components/schemas/Headers"}
         webhook_headers: {$ref: "#/components/schemas/Headers"}
         progress: {$ref: "#/components/schemas/Progress"}
+        region: {type: string, description: "The region that has the job. Only in lists, and only if the nodes have regions."}
         waiting: {$ref: "#/components/schemas/Waiting"}
         attempts:
           type: array

@@ -11,7 +11,7 @@ const defaultCapacity = 100;
 export const title = "Cluster";
 
 export function load() {
-  refreshFaults();
+  refreshFaults("region");
   return get("health");
 }
 
@@ -23,7 +23,7 @@ export function view({ cluster }) {
   }
   return [
     top,
-    faultNotices(),
+    faultNotices("region"),
     cluster.unsettled && notice("warn", "The membership is not settled:", cluster.unsettled),
     cluster.stale_since && notice("warn", "The membership is stale.", `The last update arrived on ${time(cluster.stale_since)}.`),
     cluster.differing_ids && notice("warn", `The configuration differs on ${cluster.differing_ids.join(", ")}.`,

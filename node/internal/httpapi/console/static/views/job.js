@@ -9,7 +9,7 @@ import { observe } from "../job-events.js";
 import { href, navigate } from "../router.js";
 import { maskHeader, maskURLs } from "../secrets.js";
 import { destination, isFinished, statusBadge, statusCode } from "./job-summary.js";
-import { explainReason } from "./wait-reasons.js";
+import { explainReason, reasonWords } from "./wait-reasons.js";
 import { webhookButtons } from "./webhook-actions.js";
 
 const maxPosition = 1000; // stands for every later position too
@@ -48,7 +48,7 @@ function timeTiles({ progress: p }) {
   if (!p) return [];
   return [
     ["Duration", elapsed(p.elapsed_ms), p.phase === "finished" ? "in total" : "so far"],
-    ["Waited", elapsed(p.wait_ms), p.wait_reason && `${p.phase === "waiting" ? "now for" : "for"} ${p.wait_reason}`],
+    ["Waited", elapsed(p.wait_ms), p.wait_reason && `${p.phase === "waiting" ? "now" : "mostly"}: ${reasonWords(p.wait_reason)}`],
     ["Ran", p.backend || p.run_ms > 0 ? elapsed(p.run_ms) : "–", p.backend && `on ${maskURLs(p.backend)}`],
   ];
 }
@@ -67,14 +67,14 @@ function modelTiles(job) {
 function waited({ progress: p }) {
   if (!p?.wait_reason) return null;
   const cause = explainReason(p.wait_reason).replace(/^./, (initial) => `A job waits like this when ${initial.toLowerCase()}`);
-  return notice("info", `Waited ${elapsed(p.wait_ms)} for ${p.wait_reason}.`, cause);
+  return notice("info", `Waited ${elapsed(p.wait_ms)}: ${reasonWords(p.wait_reason)}.`, cause);
 }
 
 const jobLink = (id) => id && link(href(`jobs/${id}`), code(id));
 
 function waiting({ progress, waiting: { for: coarseReason, position, eta_ms: eta, waits_for: current } }) {
   const reason = progress?.wait_reason ?? coarseReason;
-  return notice("info", reason ? `Waiting for ${reason}.` : "Waiting.", explainReason(reason),
+  return notice("info", reason ? `Waiting: ${reasonWords(reason)}.` : "Waiting.", explainReason(reason),
     current && [" The first unfinished one is ", jobLink(current), "."],
     position && ` Position in its queue: ${count(position)}${position >= maxPosition ? " or later" : ""}.`,
     eta > 0 && ` Expected to start in ${duration(eta)}.`);

@@ -1,17 +1,17 @@
 // The jobs page: a filtered list, newest first.
 
 import { openDialog } from "../actions.js";
-import { get, postPages } from "../api.js";
+import { get } from "../api.js";
 import { actions, badge, card, choice, code, empty, field, filters, heading, link, missingNodes, muted, note, table, tiles } from "../components.js";
 import { h } from "../dom.js";
 import { ago, count, elapsed, plural, time } from "../format.js";
 import { href, navigate } from "../router.js";
-import { samples } from "../samples.js";
 import { fleetSwitch, inScope, scope } from "../scope.js";
 import { maskURLs } from "../secrets.js";
+import { filterOf } from "./bulk-dialog.js";
+import { bulkButtons } from "./job-actions.js";
 import { destination, isFinished, shortUser, statusBadge, statusCode } from "./job-summary.js";
 import { reasonName } from "./wait-reasons.js";
-import { webhookListButtons } from "./webhook-actions.js";
 
 const pageSize = 50;
 const largestPage = 200;
@@ -23,6 +23,8 @@ export const title = "Jobs";
 // A filter may read thousands of jobs, so the list rests for this multiple of the time that its search took.
 const restFactor = 30;
 const minRestMS = 1500;
+
+let latestStats;
 
 export async function load({ parameters }) {
   const [start, totals] = [Date.now(), currentTotals()];
@@ -38,16 +40,16 @@ export const isLive = ({ error, totals, restUntil }) => !error && Date.now() >= 
 
 /** Returns a text that changes when any job does, or undefined for a user token, which cannot read the totals. */
 function currentTotals() {
-  const s = samples.at(-1);
-  return s && [s.started_at, s.accepted, s.released, s.completed, s.failed, s.cancelled, s.backlog, s.delayed, s.pending_webhooks].join();
+  const s = latestStats;
+  return s?.started_at && [s.started_at, s.accepted, s.released, s.completed, s.failed, s.cancelled, s.backlog, s.delayed, s.pending_webhooks].join();
 }
 
 /** Rows must not move away under the mouse or a selection. */
 const isBeingRead = () => (matchMedia("(hover: hover)").matches && document.querySelector("tbody:hover") !== null) || !getSelection().isCollapsed;
 
 async function search(parameters) {
-  const { user_id, status, target, webhook, receiver, order_key } = parameters;
-  const filter = { user_id, status, target: target?.trim(), webhook, receiver: receiver?.trim(), order_key };
+  const filter = filterOf(parameters);
+  const reach = scope();
   const minMS = 1000 * Number(parameters.min_seconds) || 0;
   const jobs = [];
   const skipped = new Set();
@@ -56,7 +58,7 @@ async function search(parameters) {
   try {
     for (let i = 0; i < maxRequests; i++) {
       const limit = minMS ? largestPage : pageSize - jobs.length;
-      const page = await get("jobs", { scope: scope(), ...filter, cursor, limit });
+      const page = await get("jobs", { scope: reach, ...filter, cursor, limit });
       leftOut = page.left_out;
       jobs.push(...page.jobs.filter((job) => (job.progress?.elapsed_ms ?? 0) >= minMS));
       for (const node of page.skipped_nodes ?? []) skipped.add(node.node_id);
@@ -67,27 +69,31 @@ async function search(parameters) {
     if (error.status !== 400 && error.status !== 403) throw error;
     return { jobs: [], error };
   }
-  return { jobs, cursor, skipped: [...skipped], left_out: leftOut, searched: Boolean(minMS) || Object.values(filter).some(Boolean) };
+  const searched = Boolean(minMS) || Object.keys(filter).length > 0;
+  return { jobs, cursor, scope: reach, skipped: [...skipped], left_out: leftOut, searched };
 }
 
 export function view(data, { parameters, stats }) {
-  const where = data.left_out || scope() === "fleet" ? inScope() : data.clustered ? "of all nodes" : "on this node";
+  latestStats = stats;
+  const local = data.clustered ? "on all nodes" : "on this node";
+  const where = data.left_out || data.scope === "fleet" ? inScope(data.scope) : local;
   return [
     heading(title, `The jobs and calls ${where}, newest first. ${isBeingRead() ? "Updates are paused." : "The list updates itself."}`,
       fleetSwitch(data),
-      ...webhookListButtons(parameters),
-      h("button", { onclick: () => redriveFailed(parameters, where) }, "Redrive failed jobs"),
+      bulkButtons(data, parameters, where),
       h("button", { onclick: openByID }, "Open by ID")),
     missingNodes(data.skipped),
     stats.started_at && !data.clustered && counts(stats),
     filters("jobs",
       field("User ID", { name: "user_id", value: parameters.user_id ?? "" }),
       field("Target", { name: "target", value: parameters.target ?? "", placeholder: "host or host:port" }),
+      field("Key starts with", { name: "key_prefix", value: parameters.key_prefix, placeholder: "idempotency key" }),
       field("Order key", { name: "order_key", value: parameters.order_key ?? "" }),
+      field("Reason starts with", { name: "reason", value: parameters.reason, placeholder: "such as cancelled" }),
       field("Took at least", { name: "min_seconds", type: "number", min: 0, step: "any", value: parameters.min_seconds ?? "", placeholder: "seconds" }),
       choice("Status", "status", ["queued", "completed", "failed"], parameters.status, { queued: "waiting or running" }),
       choice("Webhook", "webhook", ["none", "pending", "delivered", "rejected", "failed", "skipped"], parameters.webhook),
-      parameters.receiver && field("Receiver", { name: "receiver", value: parameters.receiver })),
+      (parameters.receiver || parameters.webhook) && field("Receiver", { name: "receiver", value: parameters.receiver })),
     results(data, parameters, stats.time),
   ];
 }
@@ -117,7 +123,7 @@ function results({ jobs, cursor, error }, parameters, now) {
   }
   const footer = h("div", { class: "heading" }, plural(jobs.length, "job"),
     actions(parameters.cursor && pageLink("Newest"), cursor && pageLink("Older", cursor)));
-  return card({ footer }, table(columns(now, jobs.some((job) => job.webhook_url)), jobs, (job) => job.job_id));
+  return card({ footer }, table(columns(now, jobs), jobs, (job) => job.job_id));
 }
 
 const clip = (...content) => h("span", { class: "clip" }, content);
@@ -128,32 +134,21 @@ function servedBy({ model, pool_id: pool, progress }) {
 
 const waited = ({ progress: p }) => (p ? [elapsed(p.wait_ms), note(p.wait_reason && reasonName(p.wait_reason))] : muted("–"));
 
-const columns = (now, hasWebhooks) => [
+const webhookBadge = ({ webhook }) => (webhook.state === "none" ? muted("–") : badge(webhook.state));
+
+const columns = (now, jobs) => [
   { label: "Job", kind: "short wide", cell: (job) => link(href(`jobs/${job.job_id}`), code(`…${job.job_id.slice(-10)}`)) },
   { label: "Request", kind: "wide", cell: (job) => [clip(destination(job)), note(servedBy(job)), job.reason && clip(note(maskURLs(job.reason)))] },
+  { label: "Key", cell: (job) => clip(job.idempotent_key ?? muted("–")) },
   { label: "User", cell: (job) => h("span", { title: job.user_id }, clip(shortUser(job.user_id))) },
+  jobs.some((job) => job.region) && { label: "Region", kind: "short", cell: (job) => job.region ?? muted("–") },
   { label: "Status", kind: "short", cell: statusBadge },
   { label: "Response", kind: "short", cell: (job) => (job.response_status ? statusCode(job.response_status) : muted("–")) },
   { label: "Duration", kind: "number", cell: ({ progress }) => (progress ? elapsed(progress.elapsed_ms) : muted("–")) },
   { label: "Waited", kind: "number", cell: waited },
-  hasWebhooks && { label: "Webhook", kind: "short", cell: (job) => (job.webhook.state === "none" ? muted("–") : badge(job.webhook.state)) },
+  jobs.some((job) => job.webhook_url) && { label: "Webhook", kind: "short", cell: webhookBadge },
   { label: "Accepted", kind: "number", cell: (job) => h("span", { title: time(job.created_at) }, ago(now - job.created_at)) },
 ].filter(Boolean);
-
-function redriveFailed({ user_id: user, target, order_key: orderKey }, where) {
-  openDialog({
-    title: "Run failed jobs again?",
-    text: `Each matching failed job ${where} runs as a new job. Cancelled jobs and those that were already redriven are skipped.`,
-    fields: [
-      field("User ID", { name: "user_id", value: user, placeholder: "any" }),
-      field("Target", { name: "target", value: target?.trim(), placeholder: "any" }),
-      field("Reason starts with", { name: "reason", placeholder: "any" }),
-      field("Order key", { name: "order_key", value: orderKey, placeholder: "any" }),
-    ],
-    submit: "Redrive",
-    action: async (filter) => `Created ${await postPages("jobs/redrive", { ...filter, scope: scope() }, "redriven", "new job")}.`,
-  });
-}
 
 function openByID() {
   openDialog({

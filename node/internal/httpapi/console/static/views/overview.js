@@ -1,4 +1,4 @@
-// The overview: the node's rates, and the backlog and the busiest targets of its region or the fleet.
+// The overview: what is wrong, the rates, the backlog and the busiest targets of this region or of the fleet.
 
 import { get } from "../api.js";
 import { chart } from "../chart.js";
@@ -6,7 +6,7 @@ import { card, heading, link, missingNodes, notice, table, tiles } from "../comp
 import { h } from "../dom.js";
 import { bytes, count, duration, plural, rate } from "../format.js";
 import { href } from "../router.js";
-import { loadHistory, samples } from "../samples.js";
+import { addReport, samplesOf } from "../samples.js";
 import { covered, fleetSwitch, scope } from "../scope.js";
 import { faultNotices, refreshFaults } from "./faults.js";
 import { noTargets, targetColumns, targetKey } from "./target-columns.js";
@@ -28,50 +28,65 @@ function refreshTraffic() {
 }
 
 export async function load(_, last) {
-  const hasSamples = last && Date.now() - last.loadedAt < maxGapMS;
-  const [list, sums, health] = await Promise.all([
-    get("targets", { scope: scope(), top: 5 }), get("stats", { scope: scope() }), get("health"), hasSamples || loadHistory(),
+  const reach = { scope: scope() };
+  const continues = last?.report.scope === reach.scope && Date.now() - last.loadedAt < maxGapMS;
+  const [list, report, health, history] = await Promise.all([
+    get("targets", { ...reach, top: 5 }), get("stats", reach), get("health"), !continues && get("stats/history", reach),
   ]);
   refreshTraffic();
-  refreshFaults();
-  return { ...list, sums, health, loadedAt: Date.now() };
+  refreshFaults(reach.scope);
+  const samples = addReport(history ? samplesOf(history) : last.samples, report);
+  const withoutHistory = history ? history.missing_nodes ?? [] : last.withoutHistory;
+  return { ...list, report, health, samples, withoutHistory, loadedAt: Date.now() };
 }
 
-export function view({ targets, total, sums, health }, { stats, parameters }) {
+export function view({ targets, total, report, health, samples, withoutHistory }, { stats, parameters }) {
   const range = ranges.find(({ minutes }) => minutes === parameters.minutes) ?? ranges.at(-1);
-  const charted = range.minutes ? samples.filter((sample) => sample.time >= stats.time - range.minutes * 60_000) : samples;
-  const { acceptedRate, releasedRate } = samples.at(-1);
+  const charted = range.minutes ? samples.filter((s) => s.time >= report.time - range.minutes * 60_000) : samples;
+  const { acceptedRate, releasedRate } = samples.findLast((sample) => "acceptedRate" in sample) ?? {};
   const current = (perSecond) => (perSecond === undefined ? "–" : rate(perSecond < 10 ? Number(perSecond.toFixed(1)) : Math.round(perSecond)));
-  const [here, onAll] = covered(sums) === "this node" ? ["", ""] : [" on this node", ` on ${covered(sums)}`];
+  const { sums } = report;
+  const thisNode = [location.host, `up ${duration(stats.time - stats.started_at)}`,
+    ...resources(health.admission), ...copies(health.replication)].join(" · ");
+  const alone = covered(report) === "this node";
   return [
-    heading(title, [location.host, `up ${duration(stats.time - stats.started_at)}`, ...resources(health.admission), ...copies(health.replication)].join(" · "),
-      fleetSwitch(sums),
+    heading(alone ? title : `${title} of ${covered(report)}`, alone ? thisNode : `This node: ${thisNode}`,
+      fleetSwitch(report),
       ranges.map((r) => h("a", { class: "button", href: href("", { minutes: r.minutes }), "aria-current": r === range && "true" }, r.label))),
     stats.draining && notice("warn", "The node is shutting down.", "The node rejects new jobs."),
-    faultNotices(),
-    missingNodes(sums.missing_nodes),
+    faultNotices(report.scope),
+    missingNodes(report.missing_nodes),
+    historyNotice(report, withoutHistory),
     overloadNotices(traffic.report),
     replicationNotice(health.replication),
     tiles(
-      ["Accepted", current(acceptedRate), `${count(stats.accepted)} since start${here}`],
-      ["Released", current(releasedRate), `${count(stats.released)} since start${here}`],
-      ["Failed", count(stats.failed), `and ${plural(stats.failed_attempts, "failed attempt")}${here}`],
-      ["Backlog", count(sums.backlog), `${sums.delayed > 0 ? `and ${count(sums.delayed)} delayed` : "unfinished jobs"}${onAll}`],
-      ["In flight", count(sums.in_flight), `${plural(sums.pending_webhooks, "webhook")} pending${onAll}`]),
+      ["Accepted", current(acceptedRate), `${count(sums.accepted)} since start`],
+      ["Released", current(releasedRate), `${count(sums.released)} since start`],
+      ["Failed", count(sums.failed), `and ${plural(sums.failed_attempts, "failed attempt")}`],
+      ["Backlog", count(report.backlog), report.delayed > 0 ? `and ${count(report.delayed)} delayed` : "unfinished jobs"],
+      ["In flight", count(report.in_flight), `${plural(report.pending_webhooks, "webhook")} pending`]),
     h("div", { class: "columns three" },
-      chart(`Jobs per second${here}`, [
+      chart("Jobs per second", [
         { name: "accepted", label: "Accepted", field: "acceptedRate" },
         { name: "released", label: "Released", field: "releasedRate" },
       ], charted),
-      chart(`Backlog${here}`, [{ name: "backlog", label: "Unfinished jobs", field: "backlog" }], charted),
-      chart(`Failures per second${here}`, [
+      chart("Backlog", [{ name: "backlog", label: "Unfinished jobs", field: "backlog" }], charted),
+      chart("Failures per second", [
         { name: "failed-attempts", label: "Attempts", field: "failedAttemptRate" },
         { name: "failed-jobs", label: "Jobs", field: "failedRate" },
       ], charted)),
     targets.length === 0 ? noTargets() : card(
-      { title: `Largest backlogs${onAll}`, aside: link(href("targets"), `All targets (${count(total)})`) },
+      { title: "Largest backlogs", aside: link(href("targets"), `All targets (${count(total)})`) },
       table(targetColumns, targets, targetKey)),
   ];
+}
+
+/** Names the nodes and regions that report now, but whose past the charts lack. */
+function historyNotice({ sums, missing_nodes: missing = [] }, withoutHistory) {
+  const names = withoutHistory.filter((name) => !missing.includes(name));
+  return (names.length > 0 || sums.partial) && notice("warn", "The charts are incomplete.",
+    names.length > 0 && `They lack the history of ${names.join(", ")}. `,
+    sums.partial && "The rates and the counts since start lack a region that runs an earlier release.");
 }
 
 function resources({ memory_mb: memory, db_bytes: store }) {

@@ -13,7 +13,7 @@ export const title = "Regions";
 
 export async function load(_, last) {
   const { regions: status } = await get("health");
-  refreshFaults();
+  refreshFaults("fleet");
   return status ? { status, regions: regionsOf(await get("fleet"), status, last?.regions) } : {};
 }
 
@@ -27,7 +27,7 @@ export function view({ status, regions }) {
   }
   return [
     heading(title, `${plural(regions.length, "region")} · This node is in ${status.self} · ${status.provider} discovery`),
-    faultNotices(),
+    faultNotices("fleet"),
     status.discovery_error && notice("warn", "Discovery failed:", maskURLs(status.discovery_error)),
     regions.length === 1 && notice("warn", "No other region was found."),
     h("div", { class: "fleet-page" },

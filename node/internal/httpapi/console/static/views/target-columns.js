@@ -10,26 +10,26 @@ export const targetKey = (target) => target.target ?? target.host;
 
 export const targetColumns = [
   { label: "Target", kind: "wide", cell: (t) => link(href("jobs", { target: t.host }), targetKey(t)) },
-  { label: "State", kind: "short", cell: (t) => [badge(state(t)), note(t.breaker.reason?.replaceAll("_", " ")), partialPause(t)] },
+  { label: "State", kind: "short", cell: (t) => [stateBadge(t), breakerNote(t)] },
   { label: "Pace", kind: "number", cell: pace },
   { label: "In flight", kind: "number", cell: (t) => [count(t.in_flight), muted(` of ${count(t.max_concurrent.effective)}`)] },
   { label: "Backlog", kind: "number", cell: (t) => [count(t.backlog), t.backlog > 0 && note(plural(t.active_queues, "queue"))] },
   { label: "Time to drain", kind: "number", cell: timeToDrain },
 ];
 
-const partialPause = (t) => t.state !== "paused" && t.paused_nodes > 0 && note(`paused on ${plural(t.paused_nodes, "node")}`);
-
-function state(target) {
-  if (target.state === "paused" || target.rps.source === "paused") return "paused";
-  if (target.rps.source === "pool_empty") return "no members";
-  if (target.rps.source === "target_down") return "down";
-  if (target.breaker.state === "open") return "breaker open";
-  return target.backlog > 0 ? "running" : "idle";
+/** The states have the names that aquifer targets prints. */
+function stateBadge({ state, rps, paused_nodes: pausedNodes }) {
+  if (state === "paused" || rps.source === "paused") return badge("paused");
+  if (pausedNodes > 0) return badge(`paused on ${plural(pausedNodes, "node")}`, "warn");
+  return badge({ pool_empty: "no members", target_down: "down" }[rps.source] ?? "running");
 }
+
+const breakerNote = ({ breaker: { state, reason } }) =>
+  state === "open" && note(`breaker open${reason ? `: ${reason.replaceAll("_", " ")}` : ""}`);
 
 function paceSource({ target, rps, ordered, shared }) {
   if (rps.source === "pool_empty") return "pool";
-  if (rps.source === "target_down") return "hold_while_down";
+  if (rps.source === "target_down") return "target is down";
   if (rps.source === "retry_after") return "Retry-After of all members";
   if (rps.source !== "configured") return rps.stale ? `${rps.source}, expired` : rps.source;
   if (ordered?.rps) return "override";

@@ -1,10 +1,9 @@
 // The dialogs that redeliver and drop webhooks, for one job or by filter.
 
 import { openDialog } from "../actions.js";
-import { post, postPages } from "../api.js";
+import { post } from "../api.js";
 import { field } from "../components.js";
 import { h } from "../dom.js";
-import { inScope, scope } from "../scope.js";
 
 const redeliverText = "The node sends the stored result, and runs no job again. A pending webhook skips its backoff.";
 const dropText = "A dropped webhook becomes failed, and can be redelivered until its job expires.";
@@ -33,20 +32,19 @@ export function webhookButtons({ job_id: id, webhook: { state } }) {
   ];
 }
 
-/** Returns the buttons for a list of undelivered webhooks. The node cannot filter by duration, so such a list has none. */
-export function webhookListButtons({ user_id, status, target, order_key, webhook, receiver: listed, min_seconds: minSeconds }) {
-  if (!isUndelivered(webhook) || minSeconds) return [];
-  const filter = (receiver) => ({ scope: scope(), user_id, status, target: target?.trim(), order_key, webhook, receiver: receiver.trim() });
-  const receiverField = () => field("Receiver", { name: "receiver", value: listed, placeholder: "any host" });
+/** Returns the actions on a list of undelivered webhooks. Only one receiver may get a new header. */
+export function webhookListActions(state, receiver) {
+  const affects = (job) => job.webhook.state === state;
   return [
-    button({
-      title: `Send all ${webhook} webhooks ${inScope()} that match the filters?`, text: `${redeliverText} A new header requires a receiver.`,
-      submit: "Redeliver webhooks", fields: () => [receiverField(), headerField()],
-      action: async ({ receiver, header }) => `Queued ${await postPages("webhooks/redrive", filter(receiver), "queued", "webhook", headerChanges(header))}.`,
-    }),
-    webhook === "pending" && button({
-      title: `Drop all pending webhooks ${inScope()} that match the filters?`, text: dropText, submit: "Drop webhooks", danger: true, fields: receiverField,
-      action: async ({ receiver }) => `Dropped ${await postPages("jobs/cancel", { ...filter(receiver), all: true }, "cancelled", "webhook")}.`,
-    }),
+    isUndelivered(state) && {
+      title: `Send the ${state} webhooks that match?`,
+      text: [redeliverText, !receiver && " To set a new header, filter by receiver."],
+      submit: "Redeliver webhooks", verb: "Queued", noun: "webhook", path: "webhooks/redrive", list: "queued", affects,
+      fields: receiver && headerField(), body: ({ header = "" }) => headerChanges(header),
+    },
+    state === "pending" && {
+      title: "Drop the pending webhooks that match?", text: dropText, submit: "Drop webhooks", danger: true,
+      verb: "Dropped", noun: "webhook", path: "jobs/cancel", list: "cancelled", parameters: { all: true }, affects,
+    },
   ];
 }

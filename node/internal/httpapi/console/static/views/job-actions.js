@@ -1,0 +1,53 @@
+// The buttons that cancel and redrive the jobs of the list's filter, and that redeliver and drop their webhooks.
+
+import { h } from "../dom.js";
+import { navigate } from "../router.js";
+import { filterOf, openBulkDialog } from "./bulk-dialog.js";
+import { isFinished } from "./job-summary.js";
+import { webhookListActions } from "./webhook-actions.js";
+
+// An action's narrow restricts the list's filter to the jobs that it changes, and affects tests a listed job for that.
+const cancel = {
+  title: "Cancel the unfinished jobs that match?",
+  text: "The node makes no more attempts, and cuts off requests in flight. Each cancelled job sends its webhook.",
+  submit: "Cancel jobs", danger: true, verb: "Cancelled", noun: "job",
+  path: "jobs/cancel", list: "cancelled", parameters: { all: true },
+  narrow: { status: "queued" },
+  affects: (job) => !isFinished(job),
+};
+
+const redrive = (status, reason) => ({
+  title: `Run the ${status} jobs that match again?`,
+  text: ["Each runs as a new job. Jobs that were already redriven are skipped.",
+    status === "failed" && !reason && " So are cancelled jobs, unless you filter by the reason “cancelled”."],
+  submit: `Redrive ${status} jobs`, verb: "Redrove", noun: "job",
+  path: "jobs/redrive", list: "redriven",
+  narrow: { status, redrivable: true },
+  affects: (job) => job.status === status && !job.redriven_as && !job.request_withheld
+    && (reason || job.reason !== "cancelled"),
+});
+
+/** Returns the actions for the list's parameters. The node cannot filter by duration, so such a list has none. */
+function actionsFor(parameters) {
+  const { status, webhook, reason, receiver } = filterOf(parameters);
+  if (Number(parameters.min_seconds) > 0) return [];
+  const finishedOnly = reason || (status && status !== "queued") || (webhook && webhook !== "none");
+  return [
+    !finishedOnly && cancel,
+    status !== "queued" && [...webhookListActions(webhook, receiver), redrive(status ?? "failed", reason)],
+  ].flat().filter(Boolean);
+}
+
+/** Returns a button for each action that can affect the listed jobs, or those of other pages. */
+export function bulkButtons({ jobs, cursor, scope, error }, parameters, where) {
+  const open = ({ submit }) => {
+    // The form has the filter that the operator sees, even if it has not been submitted yet.
+    const shown = Object.fromEntries(new FormData(document.querySelector(".filters")));
+    navigate("jobs", shown);
+    const action = actionsFor(shown).find((a) => a.submit === submit);
+    if (action) openBulkDialog(action, { ...filterOf(shown), ...action.narrow, scope }, where);
+  };
+  return actionsFor(parameters)
+    .filter(({ affects }) => !error && (cursor || parameters.cursor || jobs.some(affects)))
+    .map((a) => h("button", { class: a.danger && "danger", "data-key": a.submit, onclick: () => open(a) }, a.submit));
+}
