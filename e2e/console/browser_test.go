@@ -84,6 +84,20 @@ func (p page) press(selector string) {
 	p.keys("\r")
 }
 
+// act opens the dialog of an action on the job list, and waits until it shows each text.
+func (p page) act(label string, texts ...string) {
+	p.t.Helper()
+	p.press(fmt.Sprintf("#view button[data-key=%q]", label))
+	p.see(texts...)
+}
+
+// confirm submits the open dialog, and waits until the page shows each text.
+func (p page) confirm(texts ...string) {
+	p.t.Helper()
+	p.press("dialog button:last-child")
+	p.see(texts...)
+}
+
 // tile returns an expression for the text of a figure on the overview.
 func tile(label string) string {
 	return fmt.Sprintf(`document.querySelector('.tiles [data-key=%q] dd')?.innerText`, label)

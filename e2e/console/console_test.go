@@ -137,7 +137,7 @@ func TestAJobLinksToItsOrderKey(t *testing.T) {
 	second := n.submit(1, client.Submission{UserID: "ada", URL: "http://api.example.com/", OrderKey: "a/b"})
 	n.submit(1, client.Submission{UserID: "ada", URL: "http://api.example.com/", DelayMS: 3_600_000})
 	p := openConsole(n, "#/jobs/"+second)
-	p.see("Waiting for order.", first)
+	p.see("Waiting: earlier job in order.", first)
 	p.press(`#view a[href*="order_key"]`)
 	p.see("2 jobs")
 }

@@ -27,8 +27,8 @@ func TestAnOpenJobPageKeepsTheWebhook(t *testing.T) {
 	n.expect("POST", "/targets/api.example.com/pause", "paused")
 	id := n.submit(1, client.Submission{UserID: "ada", URL: "http://api.example.com/", WebhookURL: "http://app.example.com/results"})
 	p := openConsole(n, "#/jobs/"+id)
-	p.see("waiting", "Waiting for paused", "The target is paused")
+	p.see("waiting", "Waiting: target is paused", "The target is paused")
 	p.waitFor(`(await (await fetch("/metrics")).text()).includes("aquifer_http_streams 1")`)
 	n.expect("POST", "/targets/api.example.com/resume", "running")
-	p.see("completed", "delivered", "for paused")
+	p.see("completed", "delivered", "mostly: target is paused")
 }

@@ -2,6 +2,7 @@
 package console_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -25,6 +27,7 @@ upstreams:
   api.example.com: {rps: 20, max_concurrent: 8}
   search.example.com: {rps: 20, max_concurrent: 4}
   billing.example.com: {rps: 5, max_concurrent: 2}
+  bulk.example.com: {rps: 2000, max_concurrent: 16}
   llm.example.com: {rps: 20, max_concurrent: 8, cost_per_minute: 2}
 webhooks: {rps: 100, max_concurrent: 8}
 routes:
@@ -39,15 +42,73 @@ type testNode struct {
 	client *client.Client // needs no token
 	stop   func()
 	keys   atomic.Int64
+	down   *atomic.Bool // makes the test server respond with 502
 }
 
 // startNode runs a node until the test ends. In env, SELF stands for the node's URL.
 func startNode(t *testing.T, env ...string) *testNode {
 	t.Helper()
-	target := httptest.NewServer(http.HandlerFunc(serveTarget))
-	t.Cleanup(target.Close)
+	return startNodeAt(t, listen(t), env...)
+}
+
+func listen(t *testing.T) net.Listener {
+	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
+	return listener
+}
+
+// startRegions runs the regions ord and ams, with two nodes each.
+func startRegions(t *testing.T, env ...string) (ord, ams []*testNode) {
+	t.Helper()
+	listeners := []net.Listener{listen(t), listen(t), listen(t), listen(t)}
+	ids := []string{"ord-1", "ord-2", "ams-1", "ams-2"}
+	url := func(i int) string { return "http://" + listeners[i].Addr().String() }
+	var nodes []*testNode
+	for i, id := range ids {
+		peer, remote := i^1, i&2^2
+		nodes = append(nodes, startNodeAt(t, listeners[i], append([]string{
+			"AQUIFER_PEER_SECRET=a secret of all the nodes", "AQUIFER_MAX_PENDING_PER_UPSTREAM=0",
+			"AQUIFER_REGION=" + id[:3], "AQUIFER_REGIONS=" + ids[remote][:3] + "=" + url(remote),
+			"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ID=" + id, "AQUIFER_CLUSTER_SELF_ADDR=SELF",
+			"AQUIFER_CLUSTER_MEMBERS=" + id + "=SELF," + ids[peer] + "=" + url(peer),
+		}, env...)...))
+	}
+	for _, n := range nodes {
+		eventually(t, func() error {
+			stats, err := n.client.StatsIn(t.Context(), client.ScopeFleet)
+			if err == nil && stats.Nodes != len(nodes) {
+				err = fmt.Errorf("%d nodes have reported", stats.Nodes)
+			}
+			return cmp.Or(err, n.client.Ready(t.Context()))
+		})
+	}
+	return nodes[:2], nodes[2:]
+}
+
+// eventually waits until try succeeds.
+func eventually(t *testing.T, try func() error) {
+	t.Helper()
+	deadline := time.Now().Add(patience)
+	for err := try(); err != nil; err = try() {
+		if time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+func startNodeAt(t *testing.T, listener net.Listener, env ...string) *testNode {
+	t.Helper()
+	down := new(atomic.Bool)
+	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if down.Load() {
+			w.WriteHeader(http.StatusBadGateway)
+			return
+		}
+		serveTarget(w, r)
+	}))
+	t.Cleanup(target.Close)
 	url, dir := "http://"+listener.Addr().String(), t.TempDir()
 	check(t, os.WriteFile(filepath.Join(dir, "limits.yaml"), []byte(limits), 0o600))
 	settings := []string{
@@ -84,7 +145,7 @@ func startNode(t *testing.T, env ...string) *testNode {
 	case <-done:
 		t.Fatal("the node did not start")
 	}
-	return &testNode{t: t, url: url, client: n.Client(), stop: stop}
+	return &testNode{t: t, url: url, client: n.Client(), stop: stop, down: down}
 }
 
 func serveTarget(w http.ResponseWriter, r *http.Request) {
@@ -93,6 +154,8 @@ func serveTarget(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 	case "/fail":
 		http.Error(w, markup, http.StatusInternalServerError)
+	case "/unauthorized":
+		w.WriteHeader(http.StatusUnauthorized)
 	case "/v1/chat/completions":
 		serveCompletion(w, r)
 	case "/socket":
@@ -109,12 +172,12 @@ func serveTarget(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// submit submits count copies of a job, and returns the ID of the last copy.
+// submit submits count copies of a job, and returns the ID of the last copy. Their keys start with that of s.
 func (n *testNode) submit(count int, s client.Submission) string {
 	n.t.Helper()
-	batch := make([]client.Submission, count)
+	batch, prefix := make([]client.Submission, count), s.IdempotentKey
 	for i := range batch {
-		s.Method, s.IdempotentKey = http.MethodPost, fmt.Sprint(n.keys.Add(1))
+		s.Method, s.IdempotentKey = http.MethodPost, fmt.Sprint(prefix, n.keys.Add(1))
 		batch[i] = s
 	}
 	results, err := n.client.SubmitBatch(n.t.Context(), batch)

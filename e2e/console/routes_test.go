@@ -79,8 +79,7 @@ func TestRedriveFailedJobsInBulk(t *testing.T) {
 	p.see("2 jobs")
 	p.waitFor(`document.querySelector('td[data-label="Response"]').innerText === "500"`)
 	p.waitFor(`/^[\d.]+ m?s$/.test(document.querySelector('td[data-label="Duration"]').innerText)`)
-	p.press("#view .heading button")
-	p.inspect("redrive", "#/jobs?user_id=ada", "Run failed jobs again?")
-	p.press("dialog button.primary")
-	p.see("Created 2 new jobs", "4 jobs")
+	p.act("Redrive failed jobs")
+	p.inspect("redrive", "#/jobs?user_id=ada", "This affects 2 jobs on this node.")
+	p.confirm("Redrove 2 jobs", "4 jobs")
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 var (
@@ -22,9 +23,9 @@ func TestLargeBacklog(t *testing.T) {
 	perTarget := *scaleJobs / *scaleTargets
 	var last string
 	for i := range *scaleTargets {
-		job := client.Submission{UserID: fmt.Sprint("user-", i), URL: fmt.Sprintf("http://host-%d.example.com/", i)}
+		s := client.Submission{UserID: fmt.Sprint("user-", i), URL: fmt.Sprintf("http://host-%d.example.com/", i)}
 		for left := perTarget + 1; left > 0; left -= 1000 { // the node sends each target's first job at once
-			last = n.submit(min(left, 1000), job)
+			last = n.submit(min(left, 1000), s)
 		}
 	}
 	for _, path := range []string{
@@ -58,4 +59,15 @@ func TestLargeBacklog(t *testing.T) {
 		}
 	}
 	t.Logf("longest task on the browser's main thread: %.0f ms (0 means under 50 ms)", evaluate[float64](p, "window.longestTask"))
+
+	p.visit("#/jobs")
+	queued, began := n.count(client.Query{Status: job.Queued}), time.Now()
+	p.act("Cancel jobs", "This affects")
+	t.Logf("counted %d jobs in %v", queued, time.Since(began).Round(time.Millisecond))
+	began = time.Now()
+	p.confirm("Done.")
+	t.Logf("cancelled them in %v", time.Since(began).Round(time.Millisecond))
+	if left := n.count(client.Query{Status: job.Queued}); left != 0 {
+		t.Errorf("%d jobs are left", left)
+	}
 }

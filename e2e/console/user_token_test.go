@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 func TestUserTokenShowsOnlyThatUser(t *testing.T) {
@@ -23,6 +24,18 @@ func TestUserTokenShowsOnlyThatUser(t *testing.T) {
 	}
 	p.visit("#/jobs/" + id)
 	p.see(id)
+	for _, user := range []string{"ada", "bob"} {
+		n.submit(3, client.Submission{UserID: user, URL: "http://api.example.com/", DelayMS: 3_600_000})
+	}
+	p.visit("#/jobs")
+	p.act("Cancel jobs", "This affects 3 jobs")
+	p.confirm("Cancelled 3 jobs")
+	p.visit("#/jobs?reason=cancelled")
+	p.act("Redrive failed jobs", "This affects 3 jobs")
+	p.confirm("Redrove 3 jobs")
+	if got := n.count(client.Query{UserID: "bob", Status: job.Queued}); got != 3 {
+		t.Errorf("another user has %d of 3 jobs left", got)
+	}
 	p.visit("#/users")
 	p.see("No calls today")
 	p.visit("#/websockets")

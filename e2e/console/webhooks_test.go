@@ -14,7 +14,7 @@ func TestDropAndRedeliverWebhooks(t *testing.T) {
 	p := openConsole(n, "#/jobs?webhook=pending")
 	p.press("#view button.danger")
 	p.press("dialog button.danger")
-	p.see("Dropped 2 webhooks.")
+	p.see("Dropped 2 webhooks on this node.")
 
 	p.visit("#/jobs/" + id)
 	p.see("Delivery")
@@ -27,8 +27,6 @@ func TestDropAndRedeliverWebhooks(t *testing.T) {
 	p.see("Dropped the webhook.")
 
 	p.visit("#/jobs?webhook=failed")
-	p.see("Redeliver webhooks")
-	p.press("#view .heading button")
-	p.press("dialog button.primary")
-	p.see("Queued 2 webhooks.")
+	p.act("Redeliver webhooks", "This affects 2 webhooks")
+	p.confirm("Queued 2 webhooks on this node.")
 }

@@ -1,0 +1,129 @@
+package console_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// count returns the number of jobs in the fleet that match q.
+func (n *testNode) count(q client.Query) (total int) {
+	n.t.Helper()
+	q.Scope, q.PageSize = client.ScopeFleet, 200
+	for _, err := range n.client.List(n.t.Context(), q) {
+		check(n.t, err)
+		total++
+	}
+	return total
+}
+
+// submitAsMany submits a job for each of ten users, so that every member of a cluster gets some.
+func (n *testNode) submitAsMany(perUser int, s client.Submission) {
+	n.t.Helper()
+	for i := range 10 {
+		s.UserID = fmt.Sprint("user-", i)
+		n.submit(perUser, s)
+	}
+}
+
+func delayed(keyPrefix string) client.Submission {
+	return client.Submission{UserID: "ada", IdempotentKey: keyPrefix, URL: "http://api.example.com/", DelayMS: 3_600_000}
+}
+
+func TestCancelABadBatchAndRedriveAnotherInTwoRegions(t *testing.T) {
+	t.Parallel()
+	ord, ams := startRegions(t)
+	failing := client.Submission{IdempotentKey: "report-", URL: "http://bulk.example.com/fail", MaxRetries: new(0)}
+	for region, n := range map[string]*testNode{"ord-": ord[0], "ams-": ams[0]} {
+		failing.IdempotentKey = "report-" + region
+		n.submitAsMany(1, failing)
+		n.submitAsMany(3, delayed("invoice-"+region))
+		n.submitAsMany(100, delayed("import-7-"+region))
+	}
+	p := openConsole(ord[0], "#/jobs")
+	p.focus("[name=key_prefix]")
+	p.keys("import-7-\r")
+	p.act("Cancel jobs", "This affects 1,000 jobs in this region.")
+	p.press("dialog button")
+	p.press("[role=switch]")
+	p.inspect("fleet-jobs", "#/jobs?key_prefix=import-7-", "in all regions", "Region", "delayed start")
+	p.act("Cancel jobs", "This affects 2,000 jobs in all regions.")
+	p.inspect("cancel", "#/jobs?key_prefix=import-7-")
+	p.confirm("Cancelled 2,000 jobs in all regions.")
+	if left := ord[0].count(client.Query{Status: job.Queued}); left != 60 {
+		t.Errorf("%d jobs are left, want the 60 of the other batch", left)
+	}
+
+	p.visit("#/jobs?key_prefix=report-&status=failed")
+	p.see("20 jobs")
+	p.waitFor(`[...document.querySelectorAll("tbody tr")].every((row) =>
+		row.innerText.includes("report-" + row.querySelector("[data-label=Region]").innerText))`)
+	p.act("Redrive failed jobs", "This affects 20 jobs in all regions.")
+	p.confirm("Redrove 20 jobs in all regions.")
+	if all := ord[0].count(client.Query{}); all != 2100 {
+		t.Errorf("the fleet has %d jobs, want 2,080 and 20 new ones", all)
+	}
+
+	ams[1].stop()
+	p.visit("#/jobs?key_prefix=invoice-")
+	p.see("This page may be incomplete")
+	ams[0].stop()
+	p.act("Cancel jobs", "This affects 30 jobs in all regions.", "Not counted: region ams")
+	p.confirm("Cancelled 30 jobs in all regions.", "Not reached: region ams")
+	p.inspect("not-reached", "#/jobs?key_prefix=invoice-")
+}
+
+func TestAnActionKeepsToTheFormAndToTheJobsThatItHasCounted(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	n.submit(5, delayed("good-"))
+	n.submit(3, delayed("bad-"))
+	p := openConsole(n, "#/jobs")
+	p.focus("[name=key_prefix]")
+	p.keys("bad-") // without Enter
+	p.act("Cancel jobs", "This affects 3 jobs on this node.")
+	n.submit(2, delayed("bad-"))
+	p.confirm("Cancelled 3 jobs")
+	if left := n.count(client.Query{Status: job.Queued}); left != 7 {
+		t.Errorf("%d jobs are left, want 7", left)
+	}
+
+	for fragment, want := range map[string]string{
+		"#/jobs?key_prefix=good-":   "Cancel jobs",
+		"#/jobs?reason=cancelled":   "Redrive failed jobs",
+		"#/jobs?status=failed":      "", // a redrive skips cancelled jobs
+		"#/jobs?min_seconds=0.0001": "",
+	} {
+		p.visit("#/missing")
+		p.see("This page does not exist")
+		p.visit(fragment)
+		p.focus("tbody a")
+		const buttons = `[...document.querySelectorAll(".heading button[data-key]")].map((b) => b.innerText).join()`
+		if got := evaluate[string](p, buttons); got != want {
+			t.Errorf("%s offers %q, want %q", fragment, got, want)
+		}
+	}
+}
+
+func TestARedriveWaitsForRoomAndCanBeStopped(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "AQUIFER_MAX_PENDING_PER_UPSTREAM=10")
+	n.expect("POST", "/targets/api.example.com/pause", "paused")
+	for range 3 {
+		n.submit(8, client.Submission{UserID: "ada", URL: "http://api.example.com/"})
+		n.expect("POST", "/jobs/cancel?all=true", "cancelled")
+	}
+	p := openConsole(n, "#/jobs?reason=cancelled")
+	p.act("Redrive failed jobs", "This affects 24 jobs")
+	p.confirm("Redrove 10 of 24", "Waiting to continue")
+	p.inspect("progress", "#/jobs?reason=cancelled")
+	p.press("dialog button")
+	p.see("Redrove 10 jobs on this node, and stopped")
+
+	p.act("Redrive failed jobs", "This affects 14 jobs")
+	p.confirm("Waiting to continue")
+	n.expect("POST", "/targets/api.example.com/resume", "running")
+	p.see("Redrove 14 jobs on this node.")
+}
