@@ -51,7 +51,7 @@ func TestCancelABadBatchAndRedriveAnotherInTwoRegions(t *testing.T) {
 	p.inspect("fleet-jobs", "#/jobs?key_prefix=import-7-", "in all regions", "Region", "delayed start")
 	p.act("Cancel jobs", "This affects 2,000 jobs in all regions.")
 	p.inspect("cancel", "#/jobs?key_prefix=import-7-")
-	p.confirm("Cancelled 2,000 jobs in all regions.")
+	p.confirm("2,000 jobs cancelled in all regions.")
 	if left := ord[0].count(client.Query{Status: job.Queued}); left != 60 {
 		t.Errorf("%d jobs are left, want the 60 of the other batch", left)
 	}
@@ -61,7 +61,7 @@ func TestCancelABadBatchAndRedriveAnotherInTwoRegions(t *testing.T) {
 	p.waitFor(`[...document.querySelectorAll("tbody tr")].every((row) =>
 		row.innerText.includes("report-" + row.querySelector("[data-label=Region]").innerText))`)
 	p.act("Redrive failed jobs", "This affects 20 jobs in all regions.")
-	p.confirm("Redrove 20 jobs in all regions.")
+	p.confirm("20 jobs redriven in all regions.")
 	if all := ord[0].count(client.Query{}); all != 2100 {
 		t.Errorf("the fleet has %d jobs, want 2,080 and 20 new ones", all)
 	}
@@ -71,7 +71,7 @@ func TestCancelABadBatchAndRedriveAnotherInTwoRegions(t *testing.T) {
 	p.see("This page may be incomplete")
 	ams[0].stop()
 	p.act("Cancel jobs", "This affects 30 jobs in all regions.", "Not counted: region ams")
-	p.confirm("Cancelled 30 jobs in all regions.", "Not reached: region ams")
+	p.confirm("30 jobs cancelled.", "Not reached: region ams")
 	p.inspect("not-reached", "#/jobs?key_prefix=invoice-")
 }
 
@@ -85,7 +85,7 @@ func TestAnActionKeepsToTheFormAndToTheJobsThatItHasCounted(t *testing.T) {
 	p.keys("bad-") // without Enter
 	p.act("Cancel jobs", "This affects 3 jobs on this node.")
 	n.submit(2, delayed("bad-"))
-	p.confirm("Cancelled 3 jobs")
+	p.confirm("3 jobs cancelled")
 	if left := n.count(client.Query{Status: job.Queued}); left != 7 {
 		t.Errorf("%d jobs are left, want 7", left)
 	}
@@ -117,13 +117,13 @@ func TestARedriveWaitsForRoomAndCanBeStopped(t *testing.T) {
 	}
 	p := openConsole(n, "#/jobs?reason=cancelled")
 	p.act("Redrive failed jobs", "This affects 24 jobs")
-	p.confirm("Redrove 10 of 24", "Waiting to continue")
+	p.confirm("10 of 24 redriven", "Waiting to continue")
 	p.inspect("progress", "#/jobs?reason=cancelled")
 	p.press("dialog button")
-	p.see("Redrove 10 jobs on this node, and stopped")
+	p.see("Stopped with 10 jobs redriven")
 
 	p.act("Redrive failed jobs", "This affects 14 jobs")
 	p.confirm("Waiting to continue")
 	n.expect("POST", "/targets/api.example.com/resume", "running")
-	p.see("Redrove 14 jobs on this node.")
+	p.see("14 jobs redriven on this node.")
 }

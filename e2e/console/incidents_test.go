@@ -63,7 +63,7 @@ func TestRejectedWebhooksAreANotice(t *testing.T) {
 	p.act("Redeliver webhooks", "This affects 3 webhooks")
 	p.focus("dialog [name=header]")
 	p.keys("X-Hook: new\r")
-	p.see("Queued 3 webhooks")
+	p.see("3 webhooks queued")
 }
 
 // A member that refuses connections has stopped, and gets the pause when it starts. This one may still be running.

@@ -81,5 +81,5 @@ func TestRedriveFailedJobsInBulk(t *testing.T) {
 	p.waitFor(`/^[\d.]+ m?s$/.test(document.querySelector('td[data-label="Duration"]').innerText)`)
 	p.act("Redrive failed jobs")
 	p.inspect("redrive", "#/jobs?user_id=ada", "This affects 2 jobs on this node.")
-	p.confirm("Redrove 2 jobs", "4 jobs")
+	p.confirm("2 jobs redriven", "4 jobs")
 }

@@ -29,10 +29,10 @@ func TestUserTokenShowsOnlyThatUser(t *testing.T) {
 	}
 	p.visit("#/jobs")
 	p.act("Cancel jobs", "This affects 3 jobs")
-	p.confirm("Cancelled 3 jobs")
+	p.confirm("3 jobs cancelled")
 	p.visit("#/jobs?reason=cancelled")
 	p.act("Redrive failed jobs", "This affects 3 jobs")
-	p.confirm("Redrove 3 jobs")
+	p.confirm("3 jobs redriven")
 	if got := n.count(client.Query{UserID: "bob", Status: job.Queued}); got != 3 {
 		t.Errorf("another user has %d of 3 jobs left", got)
 	}

@@ -14,7 +14,7 @@ func TestDropAndRedeliverWebhooks(t *testing.T) {
 	p := openConsole(n, "#/jobs?webhook=pending")
 	p.press("#view button.danger")
 	p.press("dialog button.danger")
-	p.see("Dropped 2 webhooks on this node.")
+	p.see("2 webhooks dropped on this node.")
 
 	p.visit("#/jobs/" + id)
 	p.see("Delivery")
@@ -28,5 +28,5 @@ func TestDropAndRedeliverWebhooks(t *testing.T) {
 
 	p.visit("#/jobs?webhook=failed")
 	p.act("Redeliver webhooks", "This affects 2 webhooks")
-	p.confirm("Queued 2 webhooks on this node.")
+	p.confirm("2 webhooks queued on this node.")
 }

@@ -38,7 +38,10 @@ async function eachPage(dialog, next) {
     } catch (error) {
       if (error.status !== 429 && error.status !== 503) throw error;
       render(waiting, `Waiting to continue: ${error.message}`);
-      await new Promise((wake) => setTimeout(wake, error.retryMS));
+      await new Promise((wake) => {
+        setTimeout(wake, error.retryMS);
+        dialog.addEventListener("close", wake);
+      });
     }
   }
   return [...skipped.values()].join(" ");
@@ -68,18 +71,23 @@ export async function openBulkDialog(action, filter, where) {
   const shown = Object.entries(filterOf(filter)).map(([name, value]) => [labels[name], code(value)]);
   let counted;
   let done = 0;
-  const result = () => `${verb} ${plural(done, noun)} ${where}`;
+  const result = () => `${plural(done, noun)} ${verb}`;
+  const changePage = async (values, cursor) => {
+    render(status, meter(done, counted.total), `${count(done)} of ${count(counted.total)} ${verb}. Close to stop.`);
+    const page = await postPage(path, { ...filter, ...parameters, until: counted.until, cursor }, body?.(values));
+    done += page[list].length;
+    return page;
+  };
   const apply = async (values) => {
-    const skipped = await eachPage(dialog, async (cursor) => {
-      render(status, meter(done, counted.total), `${verb} ${count(done)} of ${count(counted.total)}. Close to stop.`);
-      const page = await postPage(path, { ...filter, ...parameters, until: counted.until, cursor }, body?.(values));
-      done += page[list].length;
-      return page;
-    }).catch((error) => {
-      throw Object.assign(error, { message: `${result()}, and stopped: ${error.message}` });
-    }).finally(() => render(status, `${result()}.`));
+    submit.disabled = true;
+    const skipped = await eachPage(dialog, (cursor) => changePage(values, cursor)).catch((error) => {
+      throw Object.assign(error, { message: `Stopped with ${result()}: ${error.message}` });
+    }).finally(() => {
+      render(status, `${result()}.`);
+      submit.disabled = false;
+    });
     if (skipped) throw new Error(`Not reached: ${skipped} Repeat this when it is back.`);
-    return `${result()}.`;
+    return `${result()} ${where}.`;
   };
   const dialog = openDialog({ ...action, fields: [facts(shown), action.fields, status], action: apply });
   const submit = dialog.querySelector("button:last-child");

@@ -42,13 +42,15 @@ function pauseButton(host, paused, scope, where) {
 function outage({ host, target, partial, jobs, webhooks, since, until, error, nodes }, { scope, where, notices }) {
   const waiting = [jobs > 0 && plural(jobs, "job"), webhooks > 0 && plural(webhooks, "webhook")].filter(Boolean);
   const pausedAt = notices.find(({ kind, subject }) => kind === "paused" && subject === host)?.nodes ?? [];
+  const paused = nodes.every((id) => pausedAt.includes(id));
   return notice("bad", "Down:", partial && "A path of ", `${maskURLs(target)} has been down since ${time(since)}. `,
-    `Waiting at ${nodes.join(", ")}: `, h("b", {}, waiting.join(" and ")), `, which begin to fail at ${time(until)}.`,
+    `Waiting at ${nodes.length > maxShown ? plural(nodes.length, "node") : nodes.join(", ")}: `,
+    h("b", {}, waiting.join(" and ")), paused && webhooks === 0 ? "." : `, which begin to fail at ${time(until)}.`,
     error && ` Last error: ${maskURLs(error)}`,
     buttons(
       jobs > 0 && showJobs("Show its jobs", { target: host, status: "queued" }, scope),
       webhooks > 0 && showJobs("Show its webhooks", { receiver: host, webhook: "pending" }, scope),
-      jobs > 0 && nodes.some((id) => !pausedAt.includes(id)) && pauseButton(host, true, scope, where(scope))));
+      jobs > 0 && !paused && pauseButton(host, true, scope, where(scope))));
 }
 
 /** A notice has a scope if this node can end its condition. */
@@ -67,7 +69,8 @@ function firstOf(items, show, noun) {
 }
 
 export function faultNotices(scope) {
-  const { faults = [], regions = [], down_hosts: down = [], notice_details: notices = [] } = reports.get(scope)?.health ?? {};
+  const health = reports.get(scope)?.health ?? {};
+  const { faults = [], regions = [], down_hosts: down = [], notice_details: notices = [] } = health;
   const context = { scope, notices, where: (of) => (regions.length > 1 ? ` ${inScope(of)}` : "") };
   return [
     faults.map((text) => notice("bad", "Fault:", describe(text))),

@@ -10,17 +10,17 @@ import { webhookListActions } from "./webhook-actions.js";
 const cancel = {
   title: "Cancel the unfinished jobs that match?",
   text: "The node makes no more attempts, and cuts off requests in flight. Each cancelled job sends its webhook.",
-  submit: "Cancel jobs", danger: true, verb: "Cancelled", noun: "job",
+  submit: "Cancel jobs", danger: true, verb: "cancelled", noun: "job",
   path: "jobs/cancel", list: "cancelled", parameters: { all: true },
   narrow: { status: "queued" },
   affects: (job) => !isFinished(job),
 };
 
 const redrive = (status, reason) => ({
-  title: `Run the ${status} jobs that match again?`,
-  text: ["Each runs as a new job. Jobs that were already redriven are skipped.",
+  title: `Redrive the ${status} jobs that match?`,
+  text: ["Each runs again as a new job. Jobs that were already redriven are skipped.",
     status === "failed" && !reason && " So are cancelled jobs, unless you filter by the reason “cancelled”."],
-  submit: `Redrive ${status} jobs`, verb: "Redrove", noun: "job",
+  submit: `Redrive ${status} jobs`, verb: "redriven", noun: "job",
   path: "jobs/redrive", list: "redriven",
   narrow: { status, redrivable: true },
   affects: (job) => job.status === status && !job.redriven_as && !job.request_withheld

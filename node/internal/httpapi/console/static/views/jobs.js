@@ -132,16 +132,21 @@ function servedBy({ model, pool_id: pool, progress }) {
   return [model && `model ${model}`, pool && progress?.backend && `on ${maskURLs(progress.backend)}`].filter(Boolean).join(" ");
 }
 
+function request(job) {
+  const key = !job.request_withheld && job.idempotent_key && `key ${job.idempotent_key}`;
+  const notes = [key, servedBy(job), job.reason && maskURLs(job.reason)].filter(Boolean);
+  return [clip(destination(job)), notes.map((text) => clip(note(text)))];
+}
+
 const waited = ({ progress: p }) => (p ? [elapsed(p.wait_ms), note(p.wait_reason && reasonName(p.wait_reason))] : muted("–"));
 
 const webhookBadge = ({ webhook }) => (webhook.state === "none" ? muted("–") : badge(webhook.state));
 
 const columns = (now, jobs) => [
   { label: "Job", kind: "short wide", cell: (job) => link(href(`jobs/${job.job_id}`), code(`…${job.job_id.slice(-10)}`)) },
-  { label: "Request", kind: "wide", cell: (job) => [clip(destination(job)), note(servedBy(job)), job.reason && clip(note(maskURLs(job.reason)))] },
-  { label: "Key", cell: (job) => clip(job.idempotent_key ?? muted("–")) },
+  { label: "Request", kind: "wide", cell: request },
   { label: "User", cell: (job) => h("span", { title: job.user_id }, clip(shortUser(job.user_id))) },
-  jobs.some((job) => job.region) && { label: "Region", kind: "short", cell: (job) => job.region ?? muted("–") },
+  jobs.some((job) => job.region) && { label: "Region", kind: "short", cell: (job) => job.region },
   { label: "Status", kind: "short", cell: statusBadge },
   { label: "Response", kind: "short", cell: (job) => (job.response_status ? statusCode(job.response_status) : muted("–")) },
   { label: "Duration", kind: "number", cell: ({ progress }) => (progress ? elapsed(progress.elapsed_ms) : muted("–")) },

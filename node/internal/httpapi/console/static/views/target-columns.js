@@ -45,7 +45,8 @@ function pace(target) {
   const cost = budget && `cost ${compact(budget.per_minute)}/min`;
   const reason = bottleneck?.wait_reason ?? bottleneck?.limit;
   if (!reason || reason === "rps" || rps.effective === 0) {
-    return [rate(rps.effective), notes(paceSource(target), cost, target.learn_limits && bottleneck?.limit !== "rps" && "or a learned limit")];
+    const mayLearn = target.learn_limits && rps.effective > 0 && bottleneck?.limit !== "rps";
+    return [rate(rps.effective), notes(paceSource(target), cost, mayLearn && "or a learned limit")];
   }
   return [bottleneck.rps && !bottleneck.wait_reason ? perMinute(bottleneck.rps) : muted("–"),
     notes(limitName(bottleneck), target.max_concurrent.reason && `auto: ${target.max_concurrent.reason}`, cost,

@@ -39,12 +39,12 @@ export function webhookListActions(state, receiver) {
     isUndelivered(state) && {
       title: `Send the ${state} webhooks that match?`,
       text: [redeliverText, !receiver && " To set a new header, filter by receiver."],
-      submit: "Redeliver webhooks", verb: "Queued", noun: "webhook", path: "webhooks/redrive", list: "queued", affects,
+      submit: "Redeliver webhooks", verb: "queued", noun: "webhook", path: "webhooks/redrive", list: "queued", affects,
       fields: receiver && headerField(), body: ({ header = "" }) => headerChanges(header),
     },
     state === "pending" && {
       title: "Drop the pending webhooks that match?", text: dropText, submit: "Drop webhooks", danger: true,
-      verb: "Dropped", noun: "webhook", path: "jobs/cancel", list: "cancelled", parameters: { all: true }, affects,
+      verb: "dropped", noun: "webhook", path: "jobs/cancel", list: "cancelled", parameters: { all: true }, affects,
     },
   ];
 }
