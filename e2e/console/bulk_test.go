@@ -78,7 +78,7 @@ func TestCancelABadBatchAndRedriveAnotherInTwoRegions(t *testing.T) {
 func TestAnActionKeepsToTheFormAndToTheJobsThatItHasCounted(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
-	n.submit(5, delayed("good-"))
+	n.submit(55, delayed("good-"))
 	n.submit(3, delayed("bad-"))
 	p := openConsole(n, "#/jobs")
 	p.focus("[name=key_prefix]")
@@ -86,8 +86,8 @@ func TestAnActionKeepsToTheFormAndToTheJobsThatItHasCounted(t *testing.T) {
 	p.act("Cancel jobs", "This affects 3 jobs on this node.")
 	n.submit(2, delayed("bad-"))
 	p.confirm("3 jobs cancelled")
-	if left := n.count(client.Query{Status: job.Queued}); left != 7 {
-		t.Errorf("%d jobs are left, want 7", left)
+	if left := n.count(client.Query{Status: job.Queued}); left != 57 {
+		t.Errorf("%d jobs are left, want 57", left)
 	}
 
 	for fragment, want := range map[string]string{

@@ -38,7 +38,7 @@ function actionsFor(parameters) {
   ].flat().filter(Boolean);
 }
 
-/** Returns a button for each action that can affect the listed jobs, or those of other pages. */
+/** Returns a button for each action that affects a listed job. Other pages count if the filter asks for a status. */
 export function bulkButtons({ jobs, cursor, scope, error }, parameters, where) {
   const open = ({ submit }) => {
     // The form has the filter that the operator sees, even if it has not been submitted yet.
@@ -47,7 +47,8 @@ export function bulkButtons({ jobs, cursor, scope, error }, parameters, where) {
     const action = actionsFor(shown).find((a) => a.submit === submit);
     if (action) openBulkDialog(action, { ...filterOf(shown), ...action.narrow, scope }, where);
   };
+  const mayBeElsewhere = (cursor || parameters.cursor) && (parameters.status || jobs.length === 0);
   return actionsFor(parameters)
-    .filter(({ affects }) => !error && (cursor || parameters.cursor || jobs.some(affects)))
+    .filter(({ affects }) => !error && (mayBeElsewhere || jobs.some(affects)))
     .map((a) => h("button", { class: a.danger && "danger", "data-key": a.submit, onclick: () => open(a) }, a.submit));
 }
