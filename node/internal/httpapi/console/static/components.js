@@ -50,7 +50,7 @@ export function facts(pairs) {
 
 /**
  * Shows rows, which key identifies. A column has a label, a cell function and a kind: "number" aligns right, "short" does not
- * wrap, and "wide" takes a full line on a phone.
+ * wrap, "wide" takes a full line on a phone, and "optional" is left out in a narrow window.
  */
 export function table(columns, rows, key) {
   return h("table", {},

@@ -68,13 +68,13 @@ function firstOf(items, show, noun) {
     h("summary", {}, plural(rest.length, `more ${noun}`)), rest.map(show))];
 }
 
-export function faultNotices(scope) {
+export function faultNotices(scope, { withNotices } = {}) {
   const health = reports.get(scope)?.health ?? {};
   const { faults = [], regions = [], down_hosts: down = [], notice_details: notices = [] } = health;
   const context = { scope, notices, where: (of) => (regions.length > 1 ? ` ${inScope(of)}` : "") };
   return [
     faults.map((text) => notice("bad", "Fault:", describe(text))),
     firstOf(down, (host) => outage(host, context), "outage"),
-    firstOf(notices, (details) => advice(details, context), "notice"),
+    withNotices && firstOf(notices, (details) => advice(details, context), "notice"),
   ];
 }

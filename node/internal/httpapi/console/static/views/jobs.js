@@ -140,6 +140,8 @@ function request(job) {
 
 const waited = ({ progress: p }) => (p ? [elapsed(p.wait_ms), note(p.wait_reason && reasonName(p.wait_reason))] : muted("–"));
 
+const response = (job) => (job.response_status ? statusCode(job.response_status) : muted("–"));
+const took = ({ progress }) => (progress ? elapsed(progress.elapsed_ms) : muted("–"));
 const webhookBadge = ({ webhook }) => (webhook.state === "none" ? muted("–") : badge(webhook.state));
 
 const columns = (now, jobs) => [
@@ -148,8 +150,8 @@ const columns = (now, jobs) => [
   { label: "User", cell: (job) => h("span", { title: job.user_id }, clip(shortUser(job.user_id))) },
   jobs.some((job) => job.region) && { label: "Region", kind: "short", cell: (job) => job.region },
   { label: "Status", kind: "short", cell: statusBadge },
-  { label: "Response", kind: "short", cell: (job) => (job.response_status ? statusCode(job.response_status) : muted("–")) },
-  { label: "Duration", kind: "number", cell: ({ progress }) => (progress ? elapsed(progress.elapsed_ms) : muted("–")) },
+  { label: "Response", kind: "short optional", cell: response },
+  { label: "Duration", kind: "number optional", cell: took },
   { label: "Waited", kind: "number", cell: waited },
   jobs.some((job) => job.webhook_url) && { label: "Webhook", kind: "short", cell: webhookBadge },
   { label: "Accepted", kind: "number", cell: (job) => h("span", { title: time(job.created_at) }, ago(now - job.created_at)) },

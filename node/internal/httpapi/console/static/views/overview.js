@@ -54,7 +54,7 @@ export function view({ targets, total, report, health, samples, withoutHistory }
       fleetSwitch(report),
       ranges.map((r) => h("a", { class: "button", href: href("", { minutes: r.minutes }), "aria-current": r === range && "true" }, r.label))),
     stats.draining && notice("warn", "The node is shutting down.", "The node rejects new jobs."),
-    faultNotices(report.scope),
+    faultNotices(report.scope, { withNotices: true }),
     missingNodes(report.missing_nodes),
     historyNotice(report, withoutHistory),
     overloadNotices(traffic.report),
