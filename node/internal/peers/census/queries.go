@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -44,6 +45,29 @@ func (t *Table) RegionsWith(data Data) (regions []string) {
 func (t *Table) Cleared(id string) bool {
 	e := t.member(id)
 	return e.Has(TakenOver|Released) && !e.MayHold(Jobs)
+}
+
+// MayReturnWithWork reports whether a member that does not run may have unfinished work, as Cleared and Away do. The
+// exception is one that has crashed without jobs in its last report, and that another member has replaced.
+func (t *Table) MayReturnWithWork(id string) bool {
+	if slices.Contains(t.Members.PeerIDs(), id) {
+		return !t.Cleared(id)
+	}
+	e := t.member(id)
+	startedSince := func(other Entry) bool { return other.StartedAt > e.version() }
+	replaced := slices.ContainsFunc(append(t.members(), t.Self()), startedSince)
+	return e.MayHold(Work) && (e.Jobs > 0 || e.At == 0 || !replaced)
+}
+
+// AwaitTakeover waits until the table has a member's finished takeover, but only for takeoverWait.
+func (t *Table) AwaitTakeover(ctx context.Context, id string) {
+	ctx, cancel := context.WithTimeout(ctx, takeoverWait)
+	defer cancel()
+	for range ctxtime.Rounds(ctx, tick/5) {
+		if t.member(id).Has(TakenOver | Released) {
+			return
+		}
+	}
 }
 
 // ClearedBefore returns that field of a member's entry.
