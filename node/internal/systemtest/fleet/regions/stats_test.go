@@ -33,7 +33,8 @@ func TestCountersAndHistoryAddUpTheirScope(t *testing.T) {
 			w.getAt(w.ams[1], "/stats?scope="+scope, &stats)
 			w.getAt(w.ams[1], "/stats/history?scope="+scope, &history)
 			first, last := history.Samples[0], history.Samples[len(history.Samples)-1]
-			if stats.Sums.Accepted != want || stats.Sums.Completed != want || first.Accepted != 0 || last.Accepted != want {
+			if stats.Sums.Accepted != want || stats.Sums.Completed != want ||
+				first.Accepted != 0 || last.Accepted != want {
 				t.Errorf("%s: the sums are %+v, and the history goes from %+v to %+v", scope, stats.Sums, first, last)
 			}
 		}

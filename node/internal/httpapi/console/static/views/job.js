@@ -46,9 +46,10 @@ export function view(job) {
 
 function timeTiles({ progress: p }) {
   if (!p) return [];
+  const reason = p.wait_reason && `${p.phase === "waiting" ? "now" : "mostly"}: ${reasonWords(p.wait_reason)}`;
   return [
     ["Duration", elapsed(p.elapsed_ms), p.phase === "finished" ? "in total" : "so far"],
-    ["Waited", elapsed(p.wait_ms), p.wait_reason && `${p.phase === "waiting" ? "now" : "mostly"}: ${reasonWords(p.wait_reason)}`],
+    ["Waited", elapsed(p.wait_ms), reason],
     ["Ran", p.backend || p.run_ms > 0 ? elapsed(p.run_ms) : "–", p.backend && `on ${maskURLs(p.backend)}`],
   ];
 }

@@ -41,7 +41,7 @@ export const isLive = ({ error, totals, restUntil }) => !error && Date.now() >= 
 /** Returns a text that changes when any job does, or undefined for a user token, which cannot read the totals. */
 function currentTotals() {
   const s = latestStats;
-  return s?.started_at && [s.started_at, s.accepted, s.released, s.completed, s.failed, s.cancelled, s.backlog, s.delayed, s.pending_webhooks].join();
+  return s?.started_at && JSON.stringify({ ...s, time: 0 });
 }
 
 /** Rows must not move away under the mouse or a selection. */
@@ -93,7 +93,8 @@ export function view(data, { parameters, stats }) {
       field("Took at least", { name: "min_seconds", type: "number", min: 0, step: "any", value: parameters.min_seconds ?? "", placeholder: "seconds" }),
       choice("Status", "status", ["queued", "completed", "failed"], parameters.status, { queued: "waiting or running" }),
       choice("Webhook", "webhook", ["none", "pending", "delivered", "rejected", "failed", "skipped"], parameters.webhook),
-      (parameters.receiver || parameters.webhook) && field("Receiver", { name: "receiver", value: parameters.receiver })),
+      (parameters.receiver || parameters.webhook)
+        && field("Receiver", { name: "receiver", value: parameters.receiver })),
     results(data, parameters, stats.time),
   ];
 }

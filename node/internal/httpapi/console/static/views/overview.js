@@ -45,7 +45,7 @@ export function view({ targets, total, report, health, samples, withoutHistory }
   const charted = range.minutes ? samples.filter((s) => s.time >= report.time - range.minutes * 60_000) : samples;
   const { acceptedRate, releasedRate } = samples.findLast((sample) => "acceptedRate" in sample) ?? {};
   const current = (perSecond) => (perSecond === undefined ? "–" : rate(perSecond < 10 ? Number(perSecond.toFixed(1)) : Math.round(perSecond)));
-  const { sums } = report;
+  const { sums, delayed } = report;
   const thisNode = [location.host, `up ${duration(stats.time - stats.started_at)}`,
     ...resources(health.admission), ...copies(health.replication)].join(" · ");
   const alone = covered(report) === "this node";
@@ -63,7 +63,7 @@ export function view({ targets, total, report, health, samples, withoutHistory }
       ["Accepted", current(acceptedRate), `${count(sums.accepted)} since start`],
       ["Released", current(releasedRate), `${count(sums.released)} since start`],
       ["Failed", count(sums.failed), `and ${plural(sums.failed_attempts, "failed attempt")}`],
-      ["Backlog", count(report.backlog), report.delayed > 0 ? `and ${count(report.delayed)} delayed` : "unfinished jobs"],
+      ["Backlog", count(report.backlog), delayed > 0 ? `and ${count(delayed)} delayed` : "unfinished jobs"],
       ["In flight", count(report.in_flight), `${plural(report.pending_webhooks, "webhook")} pending`]),
     h("div", { class: "columns three" },
       chart("Jobs per second", [
