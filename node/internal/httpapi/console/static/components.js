@@ -6,7 +6,7 @@ import { navigate } from "./router.js";
 const tones = new Map(Object.entries({
   good: ["running", "completed", "delivered", "active", "live", "healthy"],
   info: ["queued", "waiting", "pending"],
-  warn: ["paused", "draining", "unreachable", "breaker open", "no members", "overloaded"],
+  warn: ["paused", "draining", "unreachable", "no members", "overloaded"],
   bad: ["failed", "rejected", "offline", "down", "hung", "failing", "slow", "bad key", "no credit"],
 }).flatMap(([tone, states]) => states.map((state) => [state, tone])));
 
@@ -50,7 +50,7 @@ export function facts(pairs) {
 
 /**
  * Shows rows, which key identifies. A column has a label, a cell function and a kind: "number" aligns right, "short" does not
- * wrap, and "wide" takes a full line on a phone.
+ * wrap, "wide" takes a full line on a phone, and "optional" is left out in a narrow window.
  */
 export function table(columns, rows, key) {
   return h("table", {},
