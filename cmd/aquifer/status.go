@@ -135,6 +135,11 @@ func (s nodeStatus) format(base string) string {
 			row("covers", "%s", covered)
 			here = " at this node"
 		}
+		// An earlier release has no sums, or leaves a gap in them.
+		if sums, _ := stats.Other["sums"].(map[string]any); sums != nil && sums["partial"] == nil {
+			accepted, _ := sums["accepted"].(float64)
+			stats.Accepted, stats.Other, here = int64(accepted), sums, ""
+		}
 		row("jobs", "%d unfinished, %d in flight, %d delayed, %d accepted%s since the start",
 			stats.Backlog, stats.InFlight, stats.Delayed, stats.Accepted, here)
 		row("failures", "%s%s", formatFailures(stats), here)
@@ -277,7 +282,7 @@ of its backends. That part needs an admin token if the node has tokens.
   COST, WAIT  the mean time of a request at the backend, and in the queue
   GAVE UP     clients that left after at least a second without a response
 
-Unfinished jobs, pending webhooks and the busy or paused targets are sums over the region. The rest
+Jobs, failures, pending webhooks and the busy or paused targets are sums over the region. The rest
 describes one node, including each route's calls by API key and model, and its backends.
 
   MODEL       the model, or the path of a call that names none

@@ -36,17 +36,13 @@ func (n *testNode) status(binary string, flags ...string) []byte {
 }
 
 // statusAsOverview returns what the overview must show, by the selector of the element, according to aquifer status.
-// Status prints the counters of one node, so those of all nodes in the scope are added up.
+// Only the JSON of each node has the released attempts.
 func statusAsOverview(binary, scope string, nodes []*testNode) map[string]string {
-	var accepted, released, failed, attempts int
+	released := 0
 	for _, n := range nodes {
 		var got struct{ Stats map[string]any }
 		check(n.t, json.Unmarshal(n.status(binary, "--json"), &got))
-		counter := func(name string) int { return int(got.Stats[name].(float64)) }
-		accepted += counter("accepted")
-		released += counter("released")
-		failed += counter("failed")
-		attempts += counter("failed_attempts")
+		released += int(got.Stats["released"].(float64))
 	}
 	status := string(nodes[0].status(binary, "--"+scope))
 	find := func(pattern string) []string {
@@ -56,14 +52,15 @@ func statusAsOverview(binary, scope string, nodes []*testNode) map[string]string
 		}
 		return match[1:]
 	}
-	jobs := find(`(\d+) unfinished, (\d+) in flight, (\d+) delayed`)
+	jobs := find(`(\d+) unfinished, (\d+) in flight, (\d+) delayed, (\d+) accepted since`)
+	failures := find(`(\d+) failed jobs, (\d+) attempts`)
 	target := find(`(?m)^api.example.com +(\D+?) +(\d+) +(\d+ of \d+)`)
 	const row = `tr[data-key="http://api.example.com"] `
 	return map[string]string{
 		"h1":                             "Overview of " + find(`covers +([^;\n]+)`)[0],
-		"[data-key=Accepted] small":      fmt.Sprint(accepted, " since start"),
+		"[data-key=Accepted] small":      jobs[3] + " since start",
 		"[data-key=Released] small":      fmt.Sprint(released, " since start"),
-		"[data-key=Failed] dd":           fmt.Sprintf("%dand %d failed attempts", failed, attempts),
+		"[data-key=Failed] dd":           failures[0] + "and " + failures[1] + " failed attempts",
 		".tiles [data-key=Backlog] dd":   jobs[0] + "and " + jobs[2] + " delayed",
 		`[data-key="In flight"] dd`:      jobs[1] + find(`webhooks +(\d+) pending`)[0] + " webhooks pending",
 		`svg[aria-label^=Backlog]`:       "Backlog: Unfinished jobs " + jobs[0],
