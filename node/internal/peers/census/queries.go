@@ -12,6 +12,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
+// restartTime is how long a member that has shut down is expected back.
+const restartTime = 30 * time.Second
+
 // Await returns once the node has asked the other members for their tables, or ctx has ended.
 func (t *Table) Await(ctx context.Context) {
 	chans.Await(ctx, t.learned)
@@ -48,15 +51,30 @@ func (t *Table) Cleared(id string) bool {
 }
 
 // MayReturnWithWork reports whether a member that does not run may have unfinished work, as Cleared and Away do. The
-// exception is one that has crashed without jobs in its last report, and that another member has replaced.
+// exception is one that has crashed without jobs in its last report, and that another member has replaced. One that
+// is Restarting counts too, because it accepts jobs as soon as it is back.
 func (t *Table) MayReturnWithWork(id string) bool {
 	if slices.Contains(t.Members.PeerIDs(), id) {
 		return !t.Cleared(id)
 	}
 	e := t.member(id)
-	startedSince := func(other Entry) bool { return other.StartedAt > e.version() }
-	replaced := slices.ContainsFunc(append(t.members(), t.Self()), startedSince)
-	return e.MayHold(Work) && (e.Jobs > 0 || e.At == 0 || !replaced)
+	return e.MayHold(Work) && (e.Jobs > 0 || e.At == 0 || !t.replaced(e)) || slices.Contains(t.Restarting(), id)
+}
+
+// Restarting returns the former members that have just shut down, and that no other has replaced.
+func (t *Table) Restarting() (ids []string) {
+	present := t.Members.PeerIDs()
+	for _, e := range t.members() {
+		if e.Stopped && e.Age(time.Now()) < restartTime && !e.Has(Released) && !t.among(present, e) && !t.replaced(e) {
+			ids = append(ids, e.ID)
+		}
+	}
+	return ids
+}
+
+// replaced reports whether another member has started since a member's last report.
+func (t *Table) replaced(e Entry) bool {
+	return slices.ContainsFunc(append(t.members(), t.Self()), func(other Entry) bool { return other.StartedAt > e.version() })
 }
 
 // AwaitTakeover waits until the table has a member's finished takeover, but only for takeoverWait.

@@ -18,7 +18,7 @@ func (c *Cluster) Away(ctx context.Context, present []string, results bool) []st
 
 // MaySend returns the former members that may run, or may return with work.
 func (c *Cluster) MaySend() []string {
-	ids := append(c.Vanished(), c.cfg.Census.Away(census.Work, c.PeerIDs())...)
+	ids := slices.Concat(c.Vanished(), c.cfg.Census.Away(census.Work, c.PeerIDs()), c.cfg.Census.Restarting())
 	return slices.Compact(slices.Sorted(slices.Values(ids)))
 }
 

@@ -179,3 +179,23 @@ func TestCrashedMemberFailsAPauseUnlessItWasIdleAndIsReplaced(t *testing.T) {
 		})
 	}
 }
+
+// It would run new jobs without the pause if it returned while the other member is down.
+func TestMemberThatHasJustShutDownFailsAPauseForAWhile(t *testing.T) {
+	for _, replaced := range []bool{false, true} {
+		run(t, "gossip", func(t *testing.T, w *world) {
+			w.a.Stop()
+			time.Sleep(5 * time.Second)
+			w.wantResponse(w.b, "POST /targets/other.test/pause?scope=region", 200, `"missing_nodes":["a"]`)
+			if replaced {
+				w.start(w.member("c"))
+			} else {
+				time.Sleep(30 * time.Second)
+			}
+			got, err := w.b.Client().SetPausedIn(t.Context(), client.ScopeRegion, "other.test", "", true)
+			if err != nil || got.MissingNodes != nil {
+				t.Errorf("replaced %v: got %+v and %v", replaced, got, err)
+			}
+		})
+	}
+}
