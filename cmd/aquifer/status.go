@@ -130,20 +130,7 @@ func (s nodeStatus) format(base string) string {
 	} else {
 		row("node", "%s, up %s", state, (time.Duration(stats.Time-stats.StartedAt) * time.Millisecond).Round(time.Second))
 		row("console", "%s/console/", base)
-		here := ""
-		if covered := formatCoverage(stats.Coverage); covered != "" {
-			row("covers", "%s", covered)
-			here = " at this node"
-		}
-		// An earlier release has no sums, or leaves a gap in them.
-		if sums, _ := stats.Other["sums"].(map[string]any); sums != nil && sums["partial"] == nil {
-			accepted, _ := sums["accepted"].(float64)
-			stats.Accepted, stats.Other, here = int64(accepted), sums, ""
-		}
-		row("jobs", "%d unfinished, %d in flight, %d delayed, %d accepted%s since the start",
-			stats.Backlog, stats.InFlight, stats.Delayed, stats.Accepted, here)
-		row("failures", "%s%s", formatFailures(stats), here)
-		row("webhooks", "%d pending", stats.PendingWebhooks)
+		printTotals(row, stats)
 	}
 	if ws := s.Health.WebSocket; ws != (client.WebSockets{}) {
 		row("sessions", "%d connected, %d held; %s, %s, %s since the start", ws.Clients, ws.Held,
@@ -173,6 +160,26 @@ func (s nodeStatus) format(base string) string {
 	printRouteKeys(&b, s.Routes)
 	printBackends(&b, s.Routes)
 	return b.String()
+}
+
+// printTotals prints the rows that add up the nodes of a scope.
+func printTotals(row func(name, format string, args ...any), stats client.Stats) {
+	here := ""
+	if covered := formatCoverage(stats.Coverage); covered != "" {
+		row("covers", "%s", covered)
+		here = " at this node"
+	}
+	// An earlier release has no sums, or leaves a gap in them.
+	if sums, _ := stats.Other["sums"].(map[string]any); sums != nil && sums["partial"] == nil {
+		accepted, _ := sums["accepted"].(float64)
+		stats.Accepted = int64(accepted)
+		stats.Other = sums
+		here = ""
+	}
+	row("jobs", "%d unfinished, %d in flight, %d delayed, %d accepted%s since the start",
+		stats.Backlog, stats.InFlight, stats.Delayed, stats.Accepted, here)
+	row("failures", "%s%s", formatFailures(stats), here)
+	row("webhooks", "%d pending", stats.PendingWebhooks)
 }
 
 func printBusyTargets(b *strings.Builder, busy []client.Target) {

@@ -90,11 +90,13 @@ func startRegions(t *testing.T, env ...string) (ord, ams []*testNode) {
 func eventually(t *testing.T, try func() error) {
 	t.Helper()
 	deadline := time.Now().Add(patience)
+	poll := time.NewTicker(100 * time.Millisecond)
+	defer poll.Stop()
 	for err := try(); err != nil; err = try() {
 		if time.Now().After(deadline) {
 			t.Fatal(err)
 		}
-		time.Sleep(100 * time.Millisecond)
+		<-poll.C
 	}
 }
 

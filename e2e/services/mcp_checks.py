@@ -1,5 +1,6 @@
 """The official MCP clients against one server or two."""
 
+import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
@@ -22,6 +23,7 @@ class Case:
     mode: Mode
     servers: int
     settings: Mapping[str, object]
+    settled: bool = False  # at a port, the clients start once each node sends the site's other requests itself
 
 
 CASES = [
@@ -33,7 +35,21 @@ CASES = [
     Case("elicitations in all slots of two servers", "elicitation", 2, {"max_concurrent": 2}),
     Case("OAuth discovery", "oauth", 2, {}),
     Case("the older SSE transport on two `urls`", "sse", 2, {"max_concurrent": 2, "api": "http"}),
+    Case("sessions on one server without a limit", "sessions", 1, {"api": "http"}, settled=True),
+    Case("elicitations on one server without a limit", "elicitation", 1, {"api": "http"}, settled=True),
+    Case("the older SSE transport on one server without a limit", "sse", 1, {"api": "http"}, settled=True),
+    Case("sessions on two servers without a limit", "sessions", 2, {"api": "http"}, settled=True),
+    Case("the older SSE transport on two servers without a limit", "sse", 2, {"api": "http"}, settled=True),
 ]
+
+
+async def await_no_owner(arm: Arm) -> None:
+    """Returns when all nodes have found that the route's ordinary requests need no owner."""
+    while True:
+        responses = [await execute("curl", "--silent", "--include", arm.url + "/") for _ in range(arm.nodes)]
+        if not any("x-aquifer-cluster-owner" in response.lower() for response in responses):
+            return
+        await asyncio.sleep(0.5)
 
 
 async def typescript(url: str, mode: Mode, clients: int) -> int:
@@ -48,6 +64,8 @@ async def play(arm: Arm, case: Case, clients: Callable[[str, Mode, int], Awaitab
     async with contextlib.AsyncExitStack() as stack:
         echoed = [await stack.enter_async_context(mcp_server.serve(arm, case.mode, port, bus)) for port in ports]
         await stack.enter_async_context(arm.front({**backends, **case.settings}))
+        if case.settled and not arm.via:
+            await await_no_owner(arm)
         served = await clients(arm.url, case.mode, CLIENTS)
     return f"{served} clients" if all(echoed) else "a server got no calls"
 

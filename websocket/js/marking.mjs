@@ -143,7 +143,8 @@ function mayMarkOptions({ body, headers, integrity, keepalive, mode, signal }) {
   if (signal?.aborted || polyfilled) return false;
   const streamed = "getReader" in Object(body) || Symbol.asyncIterator in Object(body);
   const readableOnce = typeof Object(headers).next === "function";
-  return !streamed && !readableOnce;
+  const tooOld = !REACT_NATIVE && !("throwIfAborted" in AbortSignal.prototype); // Safari has it since 15.4
+  return !streamed && !readableOnce && !tooOld;
 }
 
 /** @param {Headers} headers */

@@ -1865,7 +1865,8 @@ function mayMarkOptions({ body, headers, integrity, keepalive, mode, signal }) {
   if (signal?.aborted || polyfilled) return false;
   const streamed = "getReader" in Object(body) || Symbol.asyncIterator in Object(body);
   const readableOnce = typeof Object(headers).next === "function";
-  return !streamed && !readableOnce;
+  const tooOld = !REACT_NATIVE && !("throwIfAborted" in AbortSignal.prototype);
+  return !streamed && !readableOnce && !tooOld;
 }
 function isSigned(headers) {
   return SIGNED_AUTHORIZATION.test(headers.get("authorization") ?? "") || [...headers.keys()].some((name) => SIGNATURE_NAME.test(name));

@@ -297,8 +297,8 @@ delete(oldest)}function mergeOptions(request,init){const options=Object.fromEntr
 ...REQUEST_OPTIONS,"body",...Object.keys(init)]){const value=Reflect.get(init,name);if(value!==void 0)options[name]=value}return options}function mayMarkOptions({
 body,headers,integrity,keepalive,mode,signal}){if(keepalive||integrity||mode==="no-cors")return false;const polyfilled=signal&&!signal.throwIfAborted&&!(signal instanceof
 AbortSignal);if(signal?.aborted||polyfilled)return false;const streamed="getReader"in Object(body)||Symbol.asyncIterator in Object(body);const readableOnce=typeof Object(
-headers).next==="function";return!streamed&&!readableOnce}function isSigned(headers){return SIGNED_AUTHORIZATION.test(headers.get("authorization")??"")||[...headers.
-keys()].some(name=>SIGNATURE_NAME.test(name))}function abortReason(signal,known){if(signal&&"reason"in signal)return signal.reason;return known??Object.assign(new Error("The operation was aborted."),{name:"\
+headers).next==="function";const tooOld=!REACT_NATIVE&&!("throwIfAborted"in AbortSignal.prototype);return!streamed&&!readableOnce&&!tooOld}function isSigned(headers){
+return SIGNED_AUTHORIZATION.test(headers.get("authorization")??"")||[...headers.keys()].some(name=>SIGNATURE_NAME.test(name))}function abortReason(signal,known){if(signal&&"reason"in signal)return signal.reason;return known??Object.assign(new Error("The operation was aborted."),{name:"\
 AbortError"})}function throwIfAborted(signal,known){if(signal?.aborted)throw abortReason(signal,known)}function streamedResponse(stream,init){if(!stream||"body"in
 Response.prototype)return new Response(stream,init);const bytes=async()=>{if(response.bodyUsed)throw new TypeError("the body has already been read");Object.assign(
 response,{bodyUsed:true});return readAll(response.body)};const clone=()=>{const[own,copy]=response.body.tee();Object.assign(response,{body:own});return streamedResponse(

@@ -12,8 +12,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// restartTime is how long a member that has shut down is expected back.
-const restartTime = 30 * time.Second
+const (
+	// restartTime is how long a member that has shut down is expected back.
+	restartTime = 30 * time.Second
+	// surgeTime is how long before a member's shutdown a deployment may have started its replacement.
+	surgeTime = time.Minute
+)
 
 // Await returns once the node has asked the other members for their tables, or ctx has ended.
 func (t *Table) Await(ctx context.Context) {
@@ -58,23 +62,24 @@ func (t *Table) MayReturnWithWork(id string) bool {
 		return !t.Cleared(id)
 	}
 	e := t.member(id)
-	return e.MayHold(Work) && (e.Jobs > 0 || e.At == 0 || !t.replaced(e)) || slices.Contains(t.Restarting(), id)
+	return e.MayHold(Work) && (e.Jobs > 0 || e.At == 0 || !t.startedSince(e.version())) || slices.Contains(t.Restarting(), id)
 }
 
 // Restarting returns the former members that have just shut down, and that no other has replaced.
 func (t *Table) Restarting() (ids []string) {
 	present := t.Members.PeerIDs()
 	for _, e := range t.members() {
-		if e.Stopped && e.Age(time.Now()) < restartTime && !e.Has(Released) && !t.among(present, e) && !t.replaced(e) {
+		justLeft := e.Stopped && e.Age(time.Now()) < restartTime && !e.Has(Released) && !t.among(present, e)
+		if justLeft && !t.startedSince(max(e.At-surgeTime.Milliseconds(), e.StartedAt)) {
 			ids = append(ids, e.ID)
 		}
 	}
 	return ids
 }
 
-// replaced reports whether another member has started since a member's last report.
-func (t *Table) replaced(e Entry) bool {
-	return slices.ContainsFunc(append(t.members(), t.Self()), func(other Entry) bool { return other.StartedAt > e.version() })
+// startedSince reports whether any member has started after a time, in Unix ms.
+func (t *Table) startedSince(at int64) bool {
+	return slices.ContainsFunc(append(t.members(), t.Self()), func(e Entry) bool { return e.StartedAt > at })
 }
 
 // AwaitTakeover waits until the table has a member's finished takeover, but only for takeoverWait.

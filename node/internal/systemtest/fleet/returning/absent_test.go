@@ -184,12 +184,14 @@ func TestCrashedMemberFailsAPauseUnlessItWasIdleAndIsReplaced(t *testing.T) {
 func TestMemberThatHasJustShutDownFailsAPauseForAWhile(t *testing.T) {
 	for _, replaced := range []bool{false, true} {
 		run(t, "gossip", func(t *testing.T, w *world) {
-			w.a.Stop()
-			time.Sleep(5 * time.Second)
-			w.wantResponse(w.b, "POST /targets/other.test/pause?scope=region", 200, `"missing_nodes":["a"]`)
+			time.Sleep(2 * time.Minute)
 			if replaced {
 				w.start(w.member("c"))
-			} else {
+			}
+			w.a.Stop()
+			time.Sleep(5 * time.Second)
+			if !replaced {
+				w.wantResponse(w.b, "POST /targets/other.test/pause?scope=region", 200, `"missing_nodes":["a"]`)
 				time.Sleep(30 * time.Second)
 			}
 			got, err := w.b.Client().SetPausedIn(t.Context(), client.ScopeRegion, "other.test", "", true)
