@@ -59,6 +59,12 @@ func (t *forwarding) toOwner(m Member) int {
 		resp.discard()
 		return t.redirect(m, named)
 	}
+	if t.call.Referred != nil && resp.rejection(http.StatusServiceUnavailable, referredHeader) != "" {
+		resp.discard()
+		t.call.Referred()
+		t.unserved = true
+		return 0
+	}
 	if t.call.Reserved != nil && resp.StatusCode != http.StatusTooManyRequests {
 		if t.unserved = true; resp.StatusCode == http.StatusOK {
 			t.call.Reserved(resp.close)

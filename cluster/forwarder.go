@@ -109,9 +109,8 @@ type Call struct {
 	// Decline passes the request on even if this node is its owner. ToOwner then returns 0 only if no other member accepts it.
 	// On a draining node, such a request may use all of the waiting limits.
 	Decline bool
-	// SecondHop lets ToOwner pass on a request that a peer has forwarded under another key. The caller must mark the request, so
-	// that its next receiver does not do the same.
-	SecondHop bool
+	// Referred, if not nil, is called when the owner has responded with WriteReferral. ToOwner then returns 0.
+	Referred func()
 	// Reserved, if not nil, marks a request that only reserves something at the owner, and so may be repeated. ToOwner relays a 429,
 	// and returns 0 after any other response. After a 200 it calls Reserved, and the reservation lasts until release is called.
 	Reserved func(release func())
@@ -128,7 +127,7 @@ func (c Call) hasKey() bool { return !c.Transparent || c.Header.Get("Idempotency
 // Failures become responses with a Retry-After header: 502 with tried_owner_ids if no member could accept the request, 503 if
 // this node is unsettled or too many requests are waiting, and 504 with owner_id if the owner may have accepted the request.
 func (f *Forwarder) ToOwner(w http.ResponseWriter, r *http.Request, c Call) int {
-	if hop, _ := HopOf(r); hop.Forwarded && !c.SecondHop {
+	if hop, _ := HopOf(r); hop.Forwarded {
 		return f.checkForwarded(w, r, &c, hop)
 	}
 	t := &forwarding{f: f, w: w, r: r, call: c}
@@ -190,6 +189,13 @@ func (f *Forwarder) checkForwarded(w http.ResponseWriter, r *http.Request, c *Ca
 func writeDeclined(w http.ResponseWriter, why string) int {
 	w.Header().Set(unsettledHeader, "true")
 	return writeRetryLater(w, http.StatusServiceUnavailable, errorBody{Error: why})
+}
+
+// WriteReferral returns a forwarded request to its sender, which must have set Call.Referred, and returns the status.
+func WriteReferral(w http.ResponseWriter) int {
+	w.Header().Del(OwnerHeader)
+	w.Header().Set(referredHeader, "true")
+	return writeRetryLater(w, http.StatusServiceUnavailable, errorBody{Error: "another node must serve the request"})
 }
 
 func (f *Forwarder) setOwnerHeader(w http.ResponseWriter, id string) {

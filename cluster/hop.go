@@ -32,6 +32,8 @@ const (
 	misplacedHeader = "X-Aquifer-Cluster-Misplaced"
 	// unsettledHeader is "true" if a node rejects a request because it is unsettled, or declines it.
 	unsettledHeader = "X-Aquifer-Cluster-Unsettled"
+	// referredHeader is "true" if a node returns a request for its sender to place under another key.
+	referredHeader = "X-Aquifer-Cluster-Referred"
 	// refusedHeader gives the reason why a node rejected a signature.
 	refusedHeader = "X-Aquifer-Peer-Refused"
 )

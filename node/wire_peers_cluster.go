@@ -73,6 +73,7 @@ func (w *peerWiring) addCluster(ctx context.Context) error {
 		RouteOwners: owners, OwnedTarget: func(route string) string { return w.ownedTarget(w.via.Load().Routes()[route]) },
 		PlainBasis: func(route string) congestion.Basis { return w.plainBasis(w.via.Load().Routes()[route]) },
 		Answers:    func() *answers.Table { return w.via.Load().Answers() },
+		PoolURLs:   w.pool.registry.MemberURLs,
 		RouteOf:    batches.RouteOf, Draining: w.draining.Load, Full: w.storage.full, MemoryLimit: w.memoryLimit(), LastNodes: lastNodes,
 		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
 		DirectTimeout: w.cfg.Proxy.DirectTimeout(), MaxBodyBytes: w.cfg.peerBodyBytes(), MaxIdleConns: w.idleConns(),

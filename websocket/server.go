@@ -112,7 +112,8 @@ func New(cfg Config) *Server {
 		HandshakeTimeout: cfg.HandshakeTimeout, StoreTimeout: cfg.StoreTimeout, ReconnectMax: cfg.ReconnectMax, ReadBatch: cfg.ReadBatch,
 		SharedStore: cfg.SharedStore, HoldGrace: cfg.HoldGrace, MaxHeld: cfg.MaxHeld, HoldBytes: cfg.HoldBytes, HoldEntries: cfg.HoldEntries,
 		MaxHoldTime: maxHoldTime, OutageTimeout: outageTimeout,
-		Metrics: session.NewMetrics(cfg.Registerer), Logger: cfg.Logger,
+		DeadSocketTime: socket.DeadTime(cfg.PingInterval),
+		Metrics:        session.NewMetrics(cfg.Registerer), Logger: cfg.Logger,
 	}
 	s.registerMetrics()
 	return s

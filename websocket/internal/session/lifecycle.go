@@ -56,6 +56,9 @@ type lifecycle struct {
 	// Storing ends the store calls on Cancel. Connecting ends the wait for a backend when the session ends.
 	Storing, Connecting         context.Context
 	stopStoring, stopConnecting context.CancelFunc
+	// Outlasting ends the store calls that wait out an outage, with Storing or on StopOutlasting.
+	Outlasting     context.Context
+	StopOutlasting context.CancelFunc
 
 	mon             *monitor
 	shutDown, onEnd func()
@@ -69,6 +72,7 @@ type lifecycle struct {
 func (l *lifecycle) Init(mon *monitor, shutDown, onEnd func()) {
 	l.mon, l.shutDown, l.onEnd = mon, shutDown, onEnd
 	l.Storing, l.stopStoring = context.WithCancel(context.Background())
+	l.Outlasting, l.StopOutlasting = context.WithCancel(l.Storing)
 	l.Connecting, l.stopConnecting = context.WithCancel(context.Background())
 }
 
@@ -102,7 +106,7 @@ func (l *lifecycle) FirstCause() protocol.Reason { return l.firstCause }
 // Finalize keeps later endings from replacing the current one.
 func (l *lifecycle) Finalize() { l.final = true }
 
-// Cancel ends both contexts. It does not need the monitor.
+// Cancel ends all contexts. It does not need the monitor.
 func (l *lifecycle) Cancel() {
 	l.stopConnecting()
 	l.stopStoring()

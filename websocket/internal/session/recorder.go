@@ -46,6 +46,9 @@ type recorder struct {
 	newest             protocol.Cursor // according to the last receipt
 	lastID             string          // of the last ack or event recorded
 	fullSince, retryAt time.Time       // zero while the store takes entries
+	appendingSince     time.Time       // zero between two appends
+	holdUntil          time.Time       // see holdsCommands
+	holdTimer          *time.Timer     // nil until commands are held
 }
 
 // Open registers the writer in this process. It precedes every other call, and does not need the monitor.
@@ -64,6 +67,7 @@ func (r *recorder) Close() {
 // Start counts the commands that earlier sockets have left in the store.
 func (r *recorder) Start(state transcript.State) {
 	r.queued.count, r.queuedIn = state.Queued, state.Epoch
+	r.holdUntil = time.Now().Add(r.DeadSocketTime + backendCloseTimeout)
 	if r.site.OneConnection {
 		r.staleUpTo = state.At(state.Newest)
 	}
@@ -124,9 +128,23 @@ func (r *recorder) due() bool {
 
 // holdsCommands reports whether the inbox waits for this socket's backend connection. From the store's queue, its commands would go to
 // the connection of another socket, whose client may be gone. They are unconfirmed meanwhile, so a crash makes the client resend
-// them. A socket that ends first queues them after all.
+// them. They are queued after all if this socket ends first, or if the other one outlasts the time in which it would
+// have been found dead.
 func (r *recorder) holdsCommands() bool {
-	return !r.raw && !r.backend.Connected() && r.events.count == 0 && !r.life.Ending() && r.tracker.OpenElsewhere()
+	waits := !r.raw && !r.backend.Connected() && r.events.count == 0 && !r.life.Ending()
+	return waits && r.tracker.OpenElsewhere() && time.Now().Before(r.holdUntil)
+}
+
+// resumeAfterHold starts the worker when holdsCommands ends at the latest.
+func (r *recorder) resumeAfterHold() {
+	if r.holdTimer != nil {
+		return
+	}
+	r.holdTimer = time.AfterFunc(time.Until(r.holdUntil), func() {
+		r.mon.Lock()
+		defer r.mon.Unlock()
+		r.StartRecording()
+	})
 }
 
 // record appends the inbox to the transcript as one batch and passes on what was recorded. It reports whether there may be more
@@ -136,6 +154,9 @@ func (r *recorder) record() bool {
 		r.startBypass()
 	}
 	if r.stopped || !r.due() {
+		if len(r.inbox) > 0 {
+			r.resumeAfterHold()
+		}
 		return false
 	}
 	if r.mayFetchMuch() {
@@ -232,6 +253,8 @@ func (r *recorder) append(b transcript.Batch) (receipt transcript.Receipt, err e
 	if r.life.Ending() && r.events.count == 0 {
 		g = r.Closings
 	}
+	r.appendingSince = time.Now()
+	defer func() { r.appendingSince = time.Time{} }()
 	err = r.storeCall(g, func(ctx context.Context) error {
 		start := time.Now()
 		receipt, err = r.Store.Append(ctx, r.id, b)

@@ -1,6 +1,8 @@
 package session
 
 import (
+	"time"
+
 	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/replay"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
@@ -45,7 +47,11 @@ func (r *recorder) CommandsFull() bool {
 
 // EventsFull reports whether the backend's reader must wait for the store.
 func (r *recorder) EventsFull() bool {
-	return !r.stopped && (r.events.full() || r.events.crowds(r.EventMemory))
+	full := r.events.full()
+	if full && !r.appendingSince.IsZero() && time.Since(r.appendingSince) > storeAwayTime {
+		full = r.events.bytes >= maxQueueBytes // a reader that waits answers no pings, and the backend may give up
+	}
+	return !r.stopped && (full || r.events.crowds(r.EventMemory))
 }
 
 // UnrecordedEvents measures the backend's messages that the store does not have yet.

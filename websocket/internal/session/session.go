@@ -184,6 +184,8 @@ func (s *Session) end(e ending) {
 func (s *Session) shutDown() {
 	linger := time.AfterFunc(lingerTimeout, s.Abort)
 	defer linger.Stop()
+	patience := time.AfterFunc(s.StoreTimeout, s.life.StopOutlasting)
+	defer patience.Stop()
 	s.mon.Lock()
 	defer s.mon.Unlock()
 	s.recorder.StartRecording() // of the commands that it has held back

@@ -35,6 +35,8 @@ type Shared struct {
 	ReadBatch                                    int
 	// OutageTimeout replaces StoreTimeout for a session that would end without the store.
 	OutageTimeout time.Duration
+	// DeadSocketTime is how long a socket whose client has vanished may stay open.
+	DeadSocketTime time.Duration
 
 	// SharedStore means that other processes may write to Store.
 	SharedStore bool
@@ -96,11 +98,12 @@ type env struct {
 
 // storeCall runs call through a gate, with the monitor released.
 func (e *env) storeCall(g *gate.Set, call func(ctx context.Context) error) (err error) {
-	timeout := e.StoreTimeout
+	ctx, timeout := e.life.Storing, e.StoreTimeout
 	if !e.life.Ending() && e.bypass.NeedsStore() {
+		ctx = e.life.Outlasting
 		timeout = max(timeout, e.OutageTimeout)
 	}
-	e.mon.Unlocked(func() { err = g.For(e.id).DoWithin(e.life.Storing, timeout, call) })
+	e.mon.Unlocked(func() { err = g.For(e.id).DoWithin(ctx, timeout, call) })
 	return err
 }
 

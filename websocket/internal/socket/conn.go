@@ -131,6 +131,9 @@ func (c *Conn) keepAlive() {
 	}
 }
 
+// DeadTime returns the time within which a connection with that ping interval notices that a quiet peer has vanished.
+func DeadTime(pingInterval time.Duration) time.Duration { return (maxMissedPongs + 1) * pingInterval }
+
 // checkAlive pings the peer, unless its traffic shows that it is alive. A ping or its pong would wait behind that traffic. The kernel
 // takes only a bounded amount for a peer that has vanished.
 func (c *Conn) checkAlive() error {

@@ -68,6 +68,8 @@ type Config struct {
 	PlainBasis func(route string) congestion.Basis
 	// Answers returns the responses that pages can resume at this node.
 	Answers func() *answers.Table
+	// PoolURLs returns the URLs of a pool's members.
+	PoolURLs func(pool string) []string
 	// RouteOf returns the name of the route that a stored job belongs to, or "".
 	RouteOf func(*job.Job) string
 	// Draining reports whether the node is shutting down, and Full whether it lacks the memory or disk space for more calls.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/mcpwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -40,10 +41,17 @@ func (c *Cluster) SendsItself(r *http.Request, q *job.Request) bool {
 // needsOwner reports whether only the route's owner may send a plain call: to schedule it, or to keep an MCP session at its backend.
 func (c *Cluster) needsOwner(r *http.Request, q *job.Request) bool {
 	inSession := r.Header[mcpwire.SessionHeader] != nil || mcpwire.SessionInQuery(q.URL) != ""
-	if inSession || q.PoolID != "" && mayStartSession(r, q.Body) {
+	if inSession || mayStartSession(r, q.Body) && (q.PoolID != "" || c.hasServerAtEachMember(q)) {
 		return true
 	}
 	return !c.cfg.RouteOwners.PingsAlone(q.Route, c.cfg.PlainBasis(q.Route))
+}
+
+// hasServerAtEachMember reports whether a call's backend is a loopback address or a socket, while the members have
+// separate machines.
+func (c *Cluster) hasServerAtEachMember(q *job.Request) bool {
+	self := c.source.view.Roster().Self.Address
+	return reach.IsLocal(q.Target(), c.cfg.PoolURLs) && !reach.IsLocal(self, c.cfg.PoolURLs)
 }
 
 // mayStartSession reports whether a request may start an MCP session. It has no session ID yet, but accepts an event stream. The

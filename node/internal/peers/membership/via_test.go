@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -57,5 +59,32 @@ func TestOwnerKeepsAForwardedCallAsItStartsToDrain(t *testing.T) {
 				t.Errorf("got %d %v %s, want the node to keep the call", status, w.Header(), w.Body)
 			}
 		})
+	}
+}
+
+func TestLoopbackBackendIsAnotherServerAtEachMachine(t *testing.T) {
+	for _, c := range []struct {
+		self, backend string
+		want          bool
+	}{
+		{"http://10.0.0.1:8080", "http://localhost:3000/mcp", true},
+		{"http://10.0.0.1:8080", "http://app.internal/mcp", false},
+		{"http://127.0.0.1:8080", "http://localhost:3000/mcp", false},
+	} {
+		view, err := cluster.NewStatic(cluster.Member{ID: "a", Address: c.self, State: cluster.Active}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		members := &Cluster{cfg: Config{
+			RouteOwners: routeowner.New(routeowner.Config{}),
+			PlainBasis:  func(string) congestion.Basis { return congestion.PingsAlone },
+		}}
+		members.source.view = view
+		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/mcp", nil)
+		r.Header.Set("Accept", "application/json, text/event-stream")
+		q := &job.Request{URL: c.backend, Body: []byte(`{"jsonrpc":"2.0","id":1,"method":"initialize"}`)}
+		if got := members.needsOwner(r, q); got != c.want {
+			t.Errorf("%s at %s: the start of an MCP session needs the owner: %v", c.backend, c.self, got)
+		}
 	}
 }

@@ -15,19 +15,22 @@ func (m *Monitor) addresses(target string) []string {
 	if m.Paused(job.Lane{Target: target}.Host()) {
 		return nil
 	}
-	return m.allAddresses(target)
+	return allAddresses(target, m.Members)
 }
 
 // IsLocal reports whether a target means another server at each node.
-func (m *Monitor) IsLocal(target string) bool {
-	return slices.ContainsFunc(m.allAddresses(target), isLocal)
+func (m *Monitor) IsLocal(target string) bool { return IsLocal(target, m.Members) }
+
+// IsLocal is Monitor.IsLocal for a node that may have no Monitor. members is Config.Members.
+func IsLocal(target string, members func(pool string) []string) bool {
+	return slices.ContainsFunc(allAddresses(target, members), isLocal)
 }
 
 // allAddresses returns the host:port of a target, or those of a pool's members.
-func (m *Monitor) allAddresses(target string) (list []string) {
+func allAddresses(target string, members func(pool string) []string) (list []string) {
 	urls := []string{target}
 	if id, ok := job.PoolOfTarget(target); ok {
-		urls = m.Members(id)
+		urls = members(id)
 	}
 	for _, raw := range urls {
 		switch u, err := url.Parse(raw); {

@@ -126,7 +126,7 @@ func (m *Monitor) Reaches(ctx context.Context, target string) bool {
 func (m *Monitor) Connects(ctx context.Context, target string) bool {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	return m.Available() && (m.IsLocal(target) || m.dialAny(ctx, m.allAddresses(target), func(err error) bool { return err == nil }))
+	return m.Available() && (m.IsLocal(target) || m.dialAny(ctx, allAddresses(target, m.Members), func(err error) bool { return err == nil }))
 }
 
 // dialAny reports whether the dial to any address has a result for which good is true.

@@ -18,6 +18,9 @@ import (
 const (
 	searchPath = "/internal/transcripts/search"
 	movePath   = "/internal/transcripts/move"
+
+	// quickRestart is how long a supervisor takes to start a node again. A page's socket looks open meanwhile.
+	quickRestart = 3 * time.Second
 )
 
 // searchMessage is the request and the response at searchPath.
@@ -64,6 +67,9 @@ func (all answers) where(matches func(answer) bool) (places []string) {
 func (a answer) mayHideTranscripts() bool {
 	return a.Incomplete || time.Since(a.silentSince) < transcriptmove.AbsenceLimit
 }
+
+// hasJustFailed reports whether a member may be back at once, with the messages that a page has missed.
+func (a answer) hasJustFailed() bool { return time.Since(a.silentSince) < quickRestart }
 
 // moveMessage is the request and the response at movePath.
 type moveMessage struct {
@@ -139,7 +145,7 @@ func (s *Service) absentAreDead(members, regions answers) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), silentWait)
 	defer cancel()
 	for _, id := range members.where(answer.mayHideTranscripts) {
-		if !s.Members.Refuses(ctx, id) {
+		if members[id].hasJustFailed() || !s.Members.Refuses(ctx, id) {
 			return false
 		}
 	}

@@ -32,7 +32,11 @@ const (
 	movePoll = 100 * time.Millisecond
 )
 
-var errMoving = errors.New("the session's transcript is moving to another node")
+var (
+	errMoving = errors.New("the session's transcript is moving to another node")
+	// errJustFailed makes a site's handshake wait until a member is back, or can be taken for dead.
+	errJustFailed = fmt.Errorf("a member %w", transcriptmove.ErrAbsent)
+)
 
 // handshake is what decides a socket's route.
 type handshake struct {
@@ -117,7 +121,8 @@ func (s *Service) awaitRoute(ctx context.Context, h handshake) (route, error) {
 	for {
 		to, err := s.findRoute(h)
 		moves := errors.Is(err, errMoving) || to.leaving
-		if !moves || time.Now().After(deadline) || !ctxtime.Sleep(ctx, movePoll) {
+		waits := moves && !time.Now().After(deadline) || errors.Is(err, errJustFailed)
+		if !waits || !ctxtime.Sleep(ctx, movePoll) {
 			return to, err
 		}
 	}
@@ -158,6 +163,8 @@ func (s *Service) routeUnfound(h handshake, members, regions answers) (route, er
 	switch drainedTo := s.Regions.DrainedTo(); {
 	case members[home].earlier && home == s.homeAmong(slices.Concat(absent, []string{home}), h.session):
 		return route{member: home}, nil
+	case h.epoch != 0 && h.atSite && len(members.where(answer.hasJustFailed)) > 0:
+		return route{}, errJustFailed
 	case h.epoch != 0 && len(absent) > 0 && h.atSite && s.absentAreDead(members, regions):
 		return route{}, fmt.Errorf("%s %w", slices.Min(absent), transcriptmove.ErrDead)
 	case h.epoch != 0 && len(absent) > 0:

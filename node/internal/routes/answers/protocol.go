@@ -28,8 +28,8 @@ const (
 	IDHeader = "X-Aqueduct-Stream"
 	// OrdinaryHeader is set by a port if nothing shows that a marked POST is a chat. The mark then does not change which node serves it.
 	OrdinaryHeader = IDHeader + "-Ordinary"
-	// Referred is the value of OrdinaryHeader for a chat that a member has passed on to its route's owner.
-	Referred = "referred"
+	// HolderHeader marks a chat that a member has forwarded by its ID, and that the receiver may refer to the owner.
+	HolderHeader = IDHeader + "-Holder"
 	// SecretHeader authorizes a resume or a cancellation.
 	SecretHeader = IDHeader + "-Secret"
 	// NodeHeader marks a response that is kept, and has the tag of the node that keeps it.
@@ -110,7 +110,7 @@ func MarkRedirect(header http.Header, r *http.Request, resp *relay.Response) {
 			u.RawQuery += "&"
 		}
 		u.RawQuery += markPrefix + id
-		if !IsChat(r.Header) && r.Header.Get(OrdinaryHeader) != Referred {
+		if r.Header[OrdinaryHeader] != nil {
 			u.RawQuery += "&"
 		}
 		header.Set("Location", u.String())

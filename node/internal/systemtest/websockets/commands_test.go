@@ -218,3 +218,13 @@ func TestWebSocketCommandIsRecordedOnceTheOtherSocketHasGone(t *testing.T) {
 		client.Until("command_recorded c1")
 	})
 }
+
+func TestWebSocketCommandUsesTheConnectionOfASocketThatHasProvedAlive(t *testing.T) {
+	fixture.RunWS(t, nil, func(_ *testing.T, _ *nodetest.Fleet, n *nodetest.Node, s fixture.WSStage) {
+		_, backend := s.Open(n.URL(), "session_id=s")
+		s.Refuse(http.Header{"Retry-After": {"3600"}})
+		s.Dial(n.URL(), "session_id=s").Command("c1")
+		time.Sleep(time.Minute)
+		backend.Expect("command c1")
+	})
+}

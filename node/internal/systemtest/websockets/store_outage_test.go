@@ -147,6 +147,35 @@ func TestWaitForTheStoreEnds(t *testing.T) {
 	}
 }
 
+func TestEndingSessionDoesNotWaitForAFailover(t *testing.T) {
+	runOutage(t, 0, func(s outageStage) {
+		client, backend := s.Open("http://a.test", "session_id=s")
+		s.store.failFor(time.Hour)
+		client.Command("c")
+		time.Sleep(time.Second)
+		start := time.Now()
+		client.Conn.CloseNow()
+		backend.ExpectClose(1001)
+		expectTook(s.T, start, 5*time.Second)
+	})
+}
+
+func TestSessionAnswersItsBackendsPingsDuringAFailover(t *testing.T) {
+	runOutage(t, 0, func(s outageStage) {
+		_, backend := s.Open("http://a.test", "session_id=s")
+		s.store.failFor(30 * time.Second)
+		for i := range 1000 {
+			backend.Event(strconv.Itoa(i))
+			time.Sleep(20 * time.Millisecond)
+		}
+		ctx, cancel := context.WithTimeout(s.T.Context(), time.Second)
+		defer cancel()
+		if err := backend.Conn.Ping(ctx); err != nil {
+			s.T.Error(err)
+		}
+	})
+}
+
 func TestSessionThatMayGoUnrecordedDoesNotWaitForAFailover(t *testing.T) {
 	runOutage(t, 0, func(s outageStage) {
 		client, backend := s.Open("http://a.test", "session_id=s&on_store_failure=relay")

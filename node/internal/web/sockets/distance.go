@@ -81,6 +81,6 @@ func (d *Distance) advice(roundTrip time.Duration) string {
 	}
 	return fmt.Sprintf("Valkey is about %v away%s. Each message of a site's socket with replay waits that long in each "+
 		"direction, and three times as long after the socket has reconnected. With AQUIFER_WS_STORE=pebble, it waits only "+
-		"for the node's disk, but a named session's history is unavailable while its node is down, and is lost with that disk.",
+		"for the node's disk, but recorded messages are unavailable while their node is down, and are lost with that disk.",
 		roundTrip.Round(10*time.Millisecond), from)
 }

@@ -3,6 +3,8 @@ package answers_test
 import (
 	"io"
 	"path/filepath"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -102,6 +104,21 @@ func TestLimitHoldsForChatsAtAllMembers(t *testing.T) {
 			r.newPage("POST", "think=30&events=1").start(r.nodes[i%3])
 		}
 		r.expectBackend(2, 2)
+	})
+}
+
+func TestQueuedChatsDependOnlyOnTheirEntryAndTheOwner(t *testing.T) {
+	withThreeMembers(t, unlimited+", max_concurrent: 1", func(r reloadable) {
+		running := r.newPage("POST", "events=20").send(r.nodes[0])
+		at := slices.IndexFunc(r.nodes, func(n *nodetest.Node) bool { return n.Gauge("aquifer_answers_kept") > 0 })
+		var waiting sync.WaitGroup
+		for range 20 {
+			waiting.Go(func() { r.newPage("POST", "events=1").send(r.nodes[(at+1)%3]).expectWhole(events(1, 0)) })
+		}
+		time.Sleep(2 * time.Second)
+		r.nodes[(at+2)%3].Kill(nodetest.ProcessDeath)
+		waiting.Wait()
+		running.hangUp()
 	})
 }
 

@@ -21,6 +21,27 @@ func (w *world) openAt(holder *nodetest.Node) *tab {
 	}
 }
 
+func (b *tab) expectRetry() {
+	b.t.Helper()
+	if got := b.next(); !strings.HasPrefix(got, "error") || strings.Contains(got, "replay_gap") {
+		b.t.Fatalf("got %q, want a temporary error", got)
+	}
+}
+
+func TestPageGetsItsMessagesFromANodeThatRestartsAtOnce(t *testing.T) {
+	run(t, func(w *world) {
+		nodes := w.cluster("a", "b")
+		b := w.openAt(nodes[1]).resume(nodes[1]).expect("connected")
+		b.send("count 2")
+		time.Sleep(100 * time.Millisecond)
+		b.conn.CloseNow()
+		time.Sleep(5 * time.Second)
+		nodes[1].Kill(nodetest.ProcessDeath)
+		time.AfterFunc(2*time.Second, nodes[1].Start)
+		b.resume(nodes[0]).follow(1, 2).expect("loss recording_interrupted 0")
+	})
+}
+
 func TestSocketClosesOnceItsNodeIsKnownToBeDead(t *testing.T) {
 	for _, provider := range []string{"static", "gossip"} {
 		fixture.RunCluster(t, provider, 3, func(t *testing.T, c *fixture.Cluster) {
@@ -28,7 +49,11 @@ func TestSocketClosesOnceItsNodeIsKnownToBeDead(t *testing.T) {
 				time.Sleep(15 * time.Second)
 				b := w.openAt(c.Nodes[1])
 				c.Nodes[1].Kill(nodetest.ProcessDeath)
+				start := time.Now()
 				b.resume(c.Nodes[0]).expect("error replay_gap 0")
+				if took := time.Since(start); took > 4*time.Second {
+					t.Errorf("the socket closed after %v", took)
+				}
 				time.Sleep(time.Minute) // gossip has dropped the member
 				b.resume(c.Nodes[2]).expect("error replay_gap 0")
 			})
@@ -42,7 +67,8 @@ func TestSocketClosesForADeadMemberOfAnotherRegion(t *testing.T) {
 			time.Sleep(15 * time.Second)
 			b := w.openAt(g.Nodes["ord-2"])
 			g.Nodes["ord-2"].Kill(nodetest.ProcessDeath)
-			time.Sleep(time.Second)
+			b.resume(g.Nodes["iad-1"]).expectRetry()
+			time.Sleep(3 * time.Second)
 			b.resume(g.Nodes["iad-1"]).expect("error replay_gap 0")
 		})
 	})
@@ -54,9 +80,7 @@ func TestSocketOutlastsAMemberThatIsBrieflyUnreachable(t *testing.T) {
 		b := w.openAt(nodes[1])
 		w.Net.Cut(nodes[0].Machine, nodes[1].Machine)
 		for range 5 {
-			if got := b.resume(nodes[0]).next(); !strings.HasPrefix(got, "error") || strings.Contains(got, "replay_gap") {
-				w.t.Fatalf("got %q, want a temporary error", got)
-			}
+			b.resume(nodes[0]).expectRetry()
 			time.Sleep(3 * time.Second)
 		}
 		w.Net.Heal(nodes[0].Machine, nodes[1].Machine)
