@@ -66,8 +66,8 @@ type Config struct {
 	HandshakeTimeout time.Duration // 10 s
 	ReconnectMax     time.Duration // the longest backoff, unless Retry-After is longer; 30 s
 	PingInterval     time.Duration // 20 s
-	// StoreTimeout is how long a session waits for the store. The default is 5 s, but 45 s for a SharedStore unless the session can
-	// continue unrecorded.
+	// StoreTimeout is how long a session waits for the store. The default is 5 s, but 45 s for a SharedStore unless the
+	// session can continue unrecorded.
 	StoreTimeout time.Duration
 
 	// HoldGrace (negative for none) is how long a raw backend's connection stays open without a client. The default is 60 s from

@@ -30,8 +30,8 @@ const (
 	minReplays   = 2
 )
 
-// failoverTime outlasts the restart of a shared store, or the election of its new primary. That takes about 20 s in a Valkey Cluster,
-// and over 30 s with Sentinel.
+// failoverTime outlasts the restart of a shared store, or the election of its new primary. That takes about 20 s in a
+// Valkey Cluster, and over 30 s with Sentinel.
 const failoverTime = 45 * time.Second
 
 // Server is the handler of GET /websocket. Its sockets outlive their requests, so http.Server.Shutdown does not end them:

@@ -100,7 +100,8 @@ func (f targetFlags) summed(
 	return slices.DeleteFunc(report.Targets, func(t client.Target) bool { return t.Host != name })
 }
 
-// warnIfUnused warns if no node of a scope has had work for a host. A node accepts any host, so a misspelling would go unnoticed.
+// warnIfUnused warns if no node of a scope has had work for a host. A node accepts any host, so a misspelling would go
+// unnoticed.
 func warnIfUnused(p *process, remote *client.Client, scope, name, advice string) {
 	host := hostOf(name)
 	list, _ := remote.TargetsIn(context.Background(), scope) // without a list, the warning only lacks its hint

@@ -88,8 +88,11 @@ func Do[T any](ctx context.Context, l *Link, f func(context.Context, valkey.Clie
 	return do(ctx, l, &l.breaker, f)
 }
 
-// DoOn is Do for commands on the hash slot of key. In a Valkey Cluster, each shard has its own circuit breaker for such calls.
-func DoOn[T any](ctx context.Context, l *Link, key string, f func(context.Context, valkey.Client) (T, error)) (T, error) {
+// DoOn is Do for commands on the hash slot of key. In a Valkey Cluster, each shard has its own circuit breaker for such
+// calls.
+func DoOn[T any](
+	ctx context.Context, l *Link, key string, f func(context.Context, valkey.Client) (T, error),
+) (T, error) {
 	return do(ctx, l, l.breakerOf(l.ShardOf(key)), f)
 }
 

@@ -11,8 +11,8 @@ import (
 
 const (
 	slotCount = 16384
-	// layoutTTL is how long a layout is used. A failover does not change it. After slots have moved, an old one only makes some
-	// calls share the circuit breaker of another shard.
+	// layoutTTL is how long a layout is used. A failover does not change it. After slots have moved, an old one only
+	// makes some calls share the circuit breaker of another shard.
 	layoutTTL = time.Minute
 )
 
@@ -36,8 +36,8 @@ func (s *shards) connected(c valkey.Client) {
 // Sharded reports whether the Link has connected to a Valkey Cluster.
 func (l *Link) Sharded() bool { return l.shards.cluster.Load() != nil }
 
-// ShardOf returns a number that is the same for all keys of one shard of a Valkey Cluster. It returns 0 for another kind of
-// Valkey, and until it has loaded the cluster's layout in the background.
+// ShardOf returns a number that is the same for all keys of one shard of a Valkey Cluster. It returns 0 for another
+// kind of Valkey, and until it has loaded the cluster's layout in the background.
 func (l *Link) ShardOf(key string) int {
 	client := l.shards.cluster.Load()
 	if client == nil {
@@ -102,8 +102,8 @@ func (l *Link) breakerOf(shard int) *breaker {
 	return b.(*breaker)
 }
 
-// FirstToRespond pings Valkey, and returns a client for commands without a key. In a Valkey Cluster, that is the server that
-// responds first. The library would choose one at random, even if it has failed.
+// FirstToRespond pings Valkey, and returns a client for commands without a key. In a Valkey Cluster, that is the server
+// that responds first. The library would choose one at random, even if it has failed.
 func FirstToRespond(ctx context.Context, c valkey.Client) (_ valkey.Client, err error) {
 	ping := func(server valkey.Client) error { return server.Do(ctx, server.B().Ping().Build()).Error() }
 	if c.Mode() != valkey.ClientModeCluster {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Set has a Gate for each shard of a store, so that calls to a failed shard take no permits from the others. It is safe for
-// concurrent use.
+// Set has a Gate for each shard of a store, so that calls to a failed shard take no permits from the others. It is safe
+// for concurrent use.
 type Set struct {
 	first   *Gate // of shard 0, which is the only one of most stores
 	others  sync.Map

@@ -41,8 +41,9 @@ func (p *bypass) CanTakeOver() bool {
 	return p.onSpan != nil && !p.life.Ending() && p.backend.Connected() && p.client.UpToDate() && !p.recorder.HasQueued()
 }
 
-// NeedsStore reports whether a failure of the store would end the session for good. That includes a site's unnamed session whose
-// page has left the holder's socket, because the page can reach its backend connection only through the store.
+// NeedsStore reports whether a failure of the store would end the session for good. That includes a site's unnamed
+// session whose page has left the holder's socket, because the page can reach its backend connection only through the
+// store.
 func (p *bypass) NeedsStore() bool {
 	if p.onSpan == nil {
 		return true

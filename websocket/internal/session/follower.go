@@ -111,8 +111,8 @@ func (f *follower) beat(holder string) bool {
 	return early || f.awaitLateAnswer(asked)
 }
 
-// awaitLateAnswer reports whether the holder has answered a heartbeat after all. It cannot answer while the store is away, so it
-// gets more time if the store has only just returned. It blocks.
+// awaitLateAnswer reports whether the holder has answered a heartbeat after all. It cannot answer while the store is
+// away, so it gets more time if the store has only just returned. It blocks.
 func (f *follower) awaitLateAnswer(asked int) bool {
 	answered := func() bool { return f.tracker.Current().Answered >= asked }
 	start := time.Now()

@@ -126,10 +126,10 @@ func (r *recorder) due() bool {
 	return len(r.inbox) > 0 && !r.holdsCommands() || r.tracker.Pending() > 0 || settles || r.claim
 }
 
-// holdsCommands reports whether the inbox waits for this socket's backend connection. From the store's queue, its commands would go to
-// the connection of another socket, whose client may be gone. They are unconfirmed meanwhile, so a crash makes the client resend
-// them. They are queued after all if this socket ends first, or if the other one outlasts the time in which it would
-// have been found dead.
+// holdsCommands reports whether the inbox waits for this socket's backend connection. From the store's queue, its
+// commands would go to the connection of another socket, whose client may be gone. They are unconfirmed meanwhile, so a
+// crash makes the client resend them. They are queued after all if this socket ends first, or if the other one outlasts
+// the time in which it would have been found dead.
 func (r *recorder) holdsCommands() bool {
 	waits := !r.raw && !r.backend.Connected() && r.events.count == 0 && !r.life.Ending()
 	return waits && r.tracker.OpenElsewhere() && time.Now().Before(r.holdUntil)

@@ -149,7 +149,7 @@ func (sh *shard) run(ctx context.Context) {
 
 // serve connects, and keeps the subscriptions current until the connection fails. The link logs why Valkey is unavailable.
 func (sh *shard) serve(ctx context.Context) {
-	client, err := link.Do(ctx, sh.link, link.FirstToRespond) // a Valkey Cluster publishes each message at all of its servers
+	client, err := link.Do(ctx, sh.link, link.FirstToRespond) // all servers of a Valkey Cluster get each message
 	if err != nil {
 		return
 	}

@@ -62,7 +62,8 @@ func (t *Table) MayReturnWithWork(id string) bool {
 		return !t.Cleared(id)
 	}
 	e := t.member(id)
-	return e.MayHold(Work) && (e.Jobs > 0 || e.At == 0 || !t.startedSince(e.version())) || slices.Contains(t.Restarting(), id)
+	idleAndReplaced := e.Jobs == 0 && e.At != 0 && t.startedSince(e.version())
+	return e.MayHold(Work) && !idleAndReplaced || slices.Contains(t.Restarting(), id)
 }
 
 // Restarting returns the former members that have just shut down, and that no other has replaced.

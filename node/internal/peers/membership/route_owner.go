@@ -32,13 +32,14 @@ func (c *Cluster) SendsItself(r *http.Request, q *job.Request) bool {
 	if !cluster.Forwarded(r.Context()) && c.servesSitesAlone() {
 		return true
 	}
-	if answers.IsChat(r.Header) || c.cfg.Draining() || cluster.Forwarded(r.Context()) || c.cfg.Reach.Declines(r.Context(), q) {
+	if answers.IsChat(r.Header) || c.cfg.Draining() || cluster.Forwarded(r.Context()) {
 		return false
 	}
-	return !c.needsOwner(r, q)
+	return !c.cfg.Reach.Declines(r.Context(), q) && !c.needsOwner(r, q)
 }
 
-// needsOwner reports whether only the route's owner may send a plain call: to schedule it, or to keep an MCP session at its backend.
+// needsOwner reports whether only the route's owner may send a plain call: to schedule it, or to keep an MCP session at
+// its backend.
 func (c *Cluster) needsOwner(r *http.Request, q *job.Request) bool {
 	inSession := r.Header[mcpwire.SessionHeader] != nil || mcpwire.SessionInQuery(q.URL) != ""
 	if inSession || mayStartSession(r, q.Body) && (q.PoolID != "" || c.hasServerAtEachMember(q)) {
@@ -54,13 +55,15 @@ func (c *Cluster) hasServerAtEachMember(q *job.Request) bool {
 	return reach.IsLocal(q.Target(), c.cfg.PoolURLs) && !reach.IsLocal(self, c.cfg.PoolURLs)
 }
 
-// mayStartSession reports whether a request may start an MCP session. It has no session ID yet, but accepts an event stream. The
-// older transport starts with a GET that looks like that of any EventSource, and the newer one with a JSON-RPC message.
+// mayStartSession reports whether a request may start an MCP session. It has no session ID yet, but accepts an event
+// stream. The older transport starts with a GET that looks like that of any EventSource, and the newer one with a
+// JSON-RPC message.
 func mayStartSession(r *http.Request, body []byte) bool {
 	if !strings.Contains(r.Header.Get("Accept"), "text/event-stream") {
 		return false
 	}
-	return r.Method == http.MethodGet || r.Header["Content-Encoding"] != nil || bytes.Contains(body, []byte(`"jsonrpc"`))
+	isEncoded := r.Header["Content-Encoding"] != nil
+	return r.Method == http.MethodGet || isEncoded || bytes.Contains(body, []byte(`"jsonrpc"`))
 }
 
 // ClaimRoute records that this node has got work for a route.

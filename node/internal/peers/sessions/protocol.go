@@ -139,8 +139,8 @@ func (s *Service) answerForRegion(keys []transcript.Key) (total answer) {
 	return total
 }
 
-// absentAreDead reports whether every member that may hide a transcript refuses connections, here and in the other regions. One
-// that is only silent may still have its backend connections.
+// absentAreDead reports whether every member that may hide a transcript refuses connections, here and in the other
+// regions. One that is only silent may still have its backend connections.
 func (s *Service) absentAreDead(members, regions answers) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), silentWait)
 	defer cancel()

@@ -5,8 +5,8 @@ import "time"
 // maxReferrals bounds each of the two generations of referrals, to about 5 MB.
 const maxReferrals = 1 << 16
 
-// referrals holds the IDs of the requests that this node has referred to their routes' owners. It keeps an ID for at least
-// holdTime, unless maxReferrals others follow sooner.
+// referrals holds the IDs of the requests that this node has referred to their routes' owners. It keeps an ID for at
+// least holdTime, unless maxReferrals others follow sooner.
 type referrals struct {
 	current, old map[string]struct{}
 	since        time.Time // when current was started
@@ -27,8 +27,8 @@ func (r *referrals) has(id string) bool {
 	return inCurrent || inOld
 }
 
-// Refer reports whether this node refers a request to its route's owner. needsOwner says whether a new request would go there
-// now. A repeat follows the first request instead, because a limit may have engaged or ended since.
+// Refer reports whether this node refers a request to its route's owner. needsOwner says whether a new request would go
+// there now. A repeat follows the first request instead, because a limit may have engaged or ended since.
 func (t *Table) Refer(q Request, needsOwner bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

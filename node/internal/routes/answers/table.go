@@ -88,13 +88,14 @@ type Request struct {
 	Fingerprint routing.Fingerprint
 }
 
-// RequestOf describes a web request. It returns false unless a page has marked the request, and its response can be resumed.
+// RequestOf describes a web request. It returns false unless a page has marked the request, and its response can be
+// resumed.
 func RequestOf(r *http.Request, q *job.Request, isUpload bool) (_ Request, resumable bool) {
 	id, visitor, marked := MarkOf(r.Header)
 	if !marked || r.Method != http.MethodGet && r.Method != http.MethodPost || httpcopy.IsWebSocket(r.Header) {
 		return Request{}, false
 	}
-	if _, rewritten := modelapi.LinksOf(r); rewritten { // the client's offsets would not be those of the backend's bytes
+	if _, rewritten := modelapi.LinksOf(r); rewritten { // the offsets would not be those of the backend's bytes
 		return Request{}, false
 	}
 	path := strings.TrimPrefix(r.URL.EscapedPath(), routing.Prefix+q.Route)

@@ -23,7 +23,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/pebblelog"
 )
 
-// shardedStore stands for a Valkey Cluster in virtual time. Sessions whose IDs start with "healthy" are on a shard that never fails.
+// shardedStore stands for a Valkey Cluster in virtual time. Sessions whose IDs start with "healthy" are on a shard that
+// never fails.
 type shardedStore struct {
 	transcript.Store
 	backAt atomic.Int64 // in Unix ns

@@ -14,10 +14,12 @@ import (
 const (
 	// distantTime is the round trip above which a site's visitors may notice the store.
 	distantTime = 20 * time.Millisecond
-	// A measurement is the fastest of pingCount pings, pingPause apart, so that a busy node does not take its Valkey for distant.
+	// A measurement is the fastest of pingCount pings, pingPause apart, so that a busy node does not take its Valkey
+	// for distant.
 	pingCount = 5
 	pingPause = 200 * time.Millisecond
-	// measureInterval is long because a metered service charges for each ping. pollInterval applies until there is a result.
+	// measureInterval is long because a metered service charges for each ping. pollInterval applies until there is a
+	// result.
 	measureInterval = 5 * time.Minute
 	pollInterval    = 2 * time.Second
 )
@@ -79,8 +81,9 @@ func (d *Distance) advice(roundTrip time.Duration) string {
 	if d.Region != "" {
 		from = " from region " + d.Region
 	}
-	return fmt.Sprintf("Valkey is about %v away%s. Each message of a site's socket with replay waits that long in each "+
-		"direction, and three times as long after the socket has reconnected. With AQUIFER_WS_STORE=pebble, it waits only "+
-		"for the node's disk, but recorded messages are unavailable while their node is down, and are lost with that disk.",
+	return fmt.Sprintf("Valkey is about %v away%s. Each message of a site's socket with replay waits that long "+
+		"in each direction, and three times as long after the socket has reconnected. "+
+		"With AQUIFER_WS_STORE=pebble, it waits only for the node's disk, "+
+		"but recorded messages are unavailable while their node is down, and are lost with that disk.",
 		roundTrip.Round(10*time.Millisecond), from)
 }
