@@ -62,6 +62,12 @@ func (f filterFlags) query() (client.Query, error) {
 
 // noteLeftOut names the regions that a finished query has left out, unless a flag has asked for that.
 func (f filterFlags) noteLeftOut(stderr io.Writer, q client.Query) {
+	if f.Scope.Fleet {
+		for _, region := range *q.LeftOut {
+			_, _ = fmt.Fprintf(stderr, "aquifer: warning: the emptied %s has not responded; "+
+				"if it still runs, it may have jobs that match\n", printable(region))
+		}
+	}
 	if f.Scope == (filterScope{}) && len(*q.LeftOut) > 0 {
 		_, _ = fmt.Fprintf(stderr, "aquifer: left out %s; --fleet includes all regions\n", printable(strings.Join(*q.LeftOut, ", ")))
 	}

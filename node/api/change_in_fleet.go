@@ -100,13 +100,14 @@ func (h *handler) applyChange(w http.ResponseWriter, r *http.Request, c change) 
 		first := slices.Min(slices.Collect(maps.Keys(due)))
 		due = map[string]string{first: due[first]}
 	}
-	outcomes, missing := h.changeInRegions(r, c, due)
+	result := h.changeInRegions(r, c, due)
 	page, waiting := c.empty, 0
-	page.SkippedNodes = skippedOf(missing)
+	page.SkippedNodes = skippedOf(result.Missing)
+	page.LeftOut = regionNames(result.Retired)
 	var rejection jobOutcome
 	for _, region := range slices.Sorted(maps.Keys(due)) {
 		var got changePage
-		switch o := outcomes[region]; o.status {
+		switch o := result.Regions[region]; o.status {
 		case 0: // it is missing
 		case http.StatusOK:
 			_ = json.Unmarshal(o.Bytes(), &got) // changeInRegion has checked it
@@ -132,7 +133,7 @@ func (h *handler) applyChange(w http.ResponseWriter, r *http.Request, c change) 
 }
 
 // changeInRegions has each of some regions change the page at its cursor. The outcome of a region that has failed is zero.
-func (h *handler) changeInRegions(r *http.Request, c change, cursors map[string]string) (map[string]jobOutcome, []fanout.Missing) {
+func (h *handler) changeInRegions(r *http.Request, c change, cursors map[string]string) fanout.Result[jobOutcome] {
 	ask := func(ctx context.Context, region string) (o jobOutcome, err error) {
 		cursor, ok := cursors[region]
 		if !ok {
@@ -157,7 +158,7 @@ func (h *handler) changeInRegions(r *http.Request, c change, cursors map[string]
 		Self: func(ctx context.Context) (jobOutcome, error) { return ask(ctx, h.Region) }, Region: ask,
 	})
 	result.Regions[h.Region] = result.Self
-	return result.Regions, result.Missing
+	return result
 }
 
 // changeInRegion sends the client's request to another region, with the scope that every release knows.

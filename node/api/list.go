@@ -29,7 +29,8 @@ type peerPage struct {
 type pageEnd struct {
 	NextCursor   string        `json:"next_cursor,omitempty"`
 	SkippedNodes []skippedNode `json:"skipped_nodes,omitempty"`
-	// LeftOut names the nodes and regions that are outside the scope.
+	// LeftOut names the nodes and regions that are outside the scope. In the fleet, those are the silent
+	// regions that were drained or taken over.
 	LeftOut []string `json:"left_out,omitempty"`
 }
 
@@ -102,11 +103,12 @@ func (h *handler) selectJobs(ctx context.Context, f jobFilter) (selection, error
 		again, err = h.selectInScope(ctx, f)
 		found.skipped = nil
 		found = mergePages([]selection{again, found}, f.query.Limit)
+		found.leftOut = again.leftOut
 	}
 	if err == nil && f.scope == fanout.Region && !f.onlyHeld {
 		found = h.withMovedJobs(ctx, f, found)
 	}
-	if !f.onlyHeld {
+	if !f.onlyHeld && f.scope != fanout.Fleet {
 		found.leftOut = h.Peers.LeftOut(f.scope)
 	}
 	return found, err

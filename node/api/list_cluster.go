@@ -37,6 +37,14 @@ func skippedOf(missing []fanout.Missing) (skipped []skippedNode) {
 	return skipped
 }
 
+// regionNames returns regions in the form of fanout.Missing.String.
+func regionNames(regions []string) (names []string) {
+	for _, region := range regions {
+		names = append(names, fanout.Missing{Region: region}.String())
+	}
+	return names
+}
+
 // selectInScope merges one page of each node in the filter's scope.
 func (h *handler) selectInScope(ctx context.Context, f jobFilter) (selection, error) {
 	path := "/jobs?" + f.params.Encode()
@@ -52,6 +60,7 @@ func (h *handler) selectInScope(ctx context.Context, f jobFilter) (selection, er
 	})
 	found := mergePages(result.All(), f.query.Limit)
 	found.skipped = append(found.skipped, skippedOf(result.Missing)...)
+	found.leftOut = regionNames(result.Retired)
 	return found, err
 }
 

@@ -45,6 +45,7 @@ type Query struct {
 	// Receiver is the host[:port] of the webhook URL.
 	Receiver string
 	// LeftOut, unless it is nil, is set to the nodes and regions outside the scope. A region's name follows the word "region".
+	// With ScopeFleet, it names the regions that were drained or taken over, and have not responded.
 	LeftOut *[]string
 }
 
@@ -168,7 +169,7 @@ func paginate[T any](ctx context.Context, c *Client, first request, leftOut *[]s
 				}
 				continue
 			}
-			if leftOut != nil {
+			if leftOut != nil && (p.LeftOut != nil || !q.query.Has("cursor")) { // later pages ask fewer regions
 				*leftOut = p.LeftOut
 			}
 			for _, item := range items(p) {

@@ -234,7 +234,9 @@ components:
         left_out: {$ref: "#/components/schemas/LeftOut"}
     LeftOut:
       type: array
-      description: The other nodes and regions that are outside the scope. A region's name follows the word `region`.
+      description: >-
+        The other nodes and regions that are outside the scope. A region's name follows the word `region`.
+        A filter with the scope `fleet` names the regions that were drained or taken over, and have not responded.
       items: {type: string}
     SkippedNodes:
       type: array

@@ -82,7 +82,7 @@ export function view(data, { parameters, stats }) {
       fleetSwitch(data),
       bulkButtons(data, parameters, where),
       h("button", { onclick: openByID }, "Open by ID")),
-    missingNodes(data.skipped),
+    missingNodes(data.scope === "fleet" ? data.skipped.concat(data.left_out ?? []) : data.skipped),
     stats.started_at && !data.clustered && counts(stats),
     filters("jobs",
       field("User ID", { name: "user_id", value: parameters.user_id ?? "" }),
