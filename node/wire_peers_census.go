@@ -171,15 +171,33 @@ func (w *peerWiring) configureCensus(c *api.Config) {
 		moved, err := r.TakeOver(ctx, node)
 		if err == nil {
 			t.Record(census.Dead, t.Region, node)
+			adopted := chans.Go(func() { r.AwaitAdoption(ctx) })
 			t.AwaitTakeover(ctx, node) // so that the operator's next command does not miss the node
+			<-adopted
 			t.Flush(ctx)
 		}
 		return moved, err
 	}
 	c.Unrestored = func() string {
-		if s := r.Status(); s.JobsToAdopt > s.UnreadableCopies && t.TakenOverWithin(adoptionTime) {
+		if w.awaitsTakenCopies() {
 			return t.ID
 		}
 		return r.Unrestored()
 	}
+}
+
+// awaitsTakenCopies reports whether copies from a takeover may be on their way to a store, through this node.
+func (w *peerWiring) awaitsTakenCopies() bool {
+	t, r := &w.census, w.storage.replicator
+	takenWithin := func(d time.Duration) bool {
+		return t.TakenOverWithin(d) || w.failover != nil && w.regionMoves.TakenWithin(d)
+	}
+	outdated := takenWithin(min(time.Since(r.CheckedAt()), adoptionTime)) && !r.Refresh(context.Background())
+	if outdated || w.failover != nil && w.failover.TakingOver() {
+		return true
+	}
+	// Another member may have the evidence of a takeover before this one.
+	mayBeTaken := takenWithin(adoptionTime) || slices.ContainsFunc(t.Away(census.Work, nil), r.Lapsed)
+	s := r.Status()
+	return mayBeTaken && s.JobsToAdopt > s.UnreadableCopies
 }

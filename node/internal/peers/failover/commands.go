@@ -171,9 +171,9 @@ func (s *Service) takeOverNow(ctx context.Context, region, id string, all bool) 
 	if err != nil {
 		return client.RegionMove{}, err
 	}
-	if r := s.Records.of(region); len(nodes) == 0 && r.vacated() {
+	if r := s.Records.of(region); len(nodes) == 0 && r.vacated() && !r.interrupted(s.Region) {
 		return client.RegionMove{Region: region, To: r.To, Done: true, Uncopied: s.uncopied(region, id)}, nil
-	} else if len(nodes) == 0 {
+	} else if len(nodes) == 0 && !r.vacated() {
 		return client.RegionMove{}, cmp.Or[error](s.checkListed(region), fault.New(fault.NotFound, "valkey has no copies of region %q", region))
 	}
 	t := s.newTakeover(region, func(replication.Holder) scope { return scopeOfCommand(all) })

@@ -97,8 +97,9 @@ type Service struct {
 	answers    expiring[question, answer]
 	localKeys  expiring[job.OrderHash, struct{}] // the order keys that no other region has
 	held       heldJobs
-	leaving    heldJobs    // those of HoldForDrain
-	handingOff atomic.Bool // the region is drained, and its destination accepts jobs
+	leaving    heldJobs     // those of HoldForDrain
+	handingOff atomic.Bool  // the region is drained, and its destination accepts jobs
+	takeovers  atomic.Int32 // those that this node is running
 	failureLog ratelog.Limiter
 
 	mu       sync.Mutex           // guards the fields below
@@ -162,6 +163,9 @@ func (s *Service) Run(ctx, stopping context.Context) error {
 
 // Moving reports whether a search can miss a job because it is moving between regions.
 func (s *Service) Moving() bool { return s.Records.MovedWithin(settleTime) }
+
+// TakingOver reports whether this node is moving copies from a lost region. They are then in no store.
+func (s *Service) TakingOver() bool { return s.takeovers.Load() > 0 }
 
 // MovedWithin is Records.MovedWithin.
 func (s *Service) MovedWithin(d time.Duration) bool { return s.Records.MovedWithin(d) }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -49,6 +50,9 @@ func (r record) mustDrop() bool { return r.TakenAt > r.DroppedFor }
 func (r record) vacated() bool { return r.Drained || r.Taken }
 
 func (r record) retired() bool { return r.Drained && r.Done }
+
+// interrupted reports whether a takeover by a region has begun, and has not finished.
+func (r record) interrupted(by string) bool { return r.Taken && r.To == by && !r.Done }
 
 // movedWithin reports whether the region's jobs are moving, or may have moved within d.
 func (r record) movedWithin(d time.Duration) bool {
@@ -168,6 +172,12 @@ func (rs *Records) Retired(region string) bool { return rs.of(region).retired() 
 
 // TakenOver reports whether a takeover of a region's jobs has finished, and the region has not returned since.
 func (rs *Records) TakenOver(region string) bool { return rs.of(region).Taken && rs.of(region).Done }
+
+// TakenWithin reports whether the takeover of any region has begun within d.
+func (rs *Records) TakenWithin(d time.Duration) bool {
+	began := func(r record) bool { return time.Since(time.UnixMilli(r.TakenAt)) < d }
+	return slices.ContainsFunc(slices.Collect(maps.Values(rs.all())), began)
+}
 
 // MovedWithin reports whether any region's work is moving, or may have moved within d.
 func (rs *Records) MovedWithin(d time.Duration) bool {

@@ -120,6 +120,8 @@ func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence 
 	s, group := t.service, t.service.Copies.Region(t.region)
 	s.Records.update(t.region, func(r *record) { r.Taken, r.TakenAt, r.To, r.Done = true, after(r.TakenAt), s.Region, false })
 	s.exchange(ctx)
+	s.takeovers.Add(1)
+	defer s.takeovers.Add(-1)
 	for pass := range passes {
 		export := replication.Export{Silence: silence, WorkOnly: pass <= workPass}
 		if pass == duePass {
@@ -144,13 +146,15 @@ func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence 
 		s.Logger.Warn("took over the jobs of a lost region", "region", t.region, "jobs", t.moved, "waiting", t.waiting.total())
 	}
 	s.locked(func() { s.waiting[t.region] = t.waiting })
-	s.Records.update(t.region, func(r *record) { r.Done = r.Taken && len(t.waiting) == 0 })
 	if len(t.waiting) == 0 {
 		for _, node := range nodes {
 			s.Census.Record(census.TakenOver, t.region, node.ID)
 		}
 		s.Census.Flush(ctx)
 	}
+	s.Copies.AwaitAdoption(ctx) // once Done is set, filters no longer miss the region
+	s.Records.update(t.region, func(r *record) { r.Done = r.Taken && len(t.waiting) == 0 })
+	s.exchange(ctx)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -15,6 +16,9 @@ import (
 
 // claimWait is how long the peer of a handoff has to claim its copies after an outage, before the giver deletes them.
 const claimWait = 10 * time.Second
+
+// adoptionWait is how long a takeover waits for the nodes that it has given copies.
+const adoptionWait = 10 * time.Second
 
 // errNoRoom means that the node cannot adopt jobs now, for example because it does not know its cluster yet.
 var errNoRoom = errors.New("the node accepts no adopted jobs at present")
@@ -76,6 +80,18 @@ func (r *Replicator) hasReadable(node string, size int) bool {
 	}
 	known, _ := r.unreadable.Load(node)
 	return known != size
+}
+
+// AwaitAdoption waits until the running nodes have stored the copies in their inboxes, but only for adoptionWait.
+func (r *Replicator) AwaitAdoption(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, adoptionWait)
+	defer cancel()
+	for range ctxtime.Rounds(ctx, r.interval()/5) {
+		if n, err := r.count(ctx, r.scripts.unadopted, strconv.FormatInt(r.staleAfter(), 10)); n == 0 && err == nil {
+			ctxtime.Sleep(ctx, r.interval()*3/2) // a node sees that its inbox is empty at its next renewal
+			return
+		}
+	}
 }
 
 // adoptInbox stores and queues the jobs in the node's inbox.

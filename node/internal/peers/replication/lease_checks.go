@@ -13,6 +13,14 @@ import (
 // while a machine is suspended.
 func (r *Replicator) CheckedAt() time.Time { return time.UnixMilli(r.lease.checkedAt.Load()) }
 
+// Refresh renews the lease now, so that Status is up to date. It reports whether that has succeeded.
+func (r *Replicator) Refresh(ctx context.Context) bool {
+	return r.state().reachable() && r.renew(ctx) == nil
+}
+
+// Lapsed reports whether a node has stopped renewing its lease.
+func (r *Replicator) Lapsed(node string) bool { return !r.live(r.lease.view.Load(), node) }
+
 // StaleAfter returns the age from which a lease suggests that its node is gone.
 func (r *Replicator) StaleAfter() time.Duration {
 	return time.Duration(r.staleAfter()) * time.Millisecond

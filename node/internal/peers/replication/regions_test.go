@@ -1,6 +1,7 @@
 package replication_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +18,7 @@ const publicTarget = "192.0.2.1:80"
 type fleet struct {
 	*world
 	ams, iad *member
+	members  map[string]*member
 	cables   []*cable // those to and from ams
 }
 
@@ -47,6 +49,7 @@ func newFleet(t *testing.T, regions []string, amsEnv ...string) *fleet {
 		}
 	}
 	f.ams, f.iad = members["ams"], members["iad"]
+	f.members = members
 	f.cables = append(f.cables, f.ams.cable)
 	for _, m := range members {
 		m.awaitCopied()
@@ -272,4 +275,84 @@ func TestRegionWithAJobWithoutACopyIsMissingAfterItsTakeover(t *testing.T) {
 	if move := f.takeOver(false); move.Uncopied == 0 || f.iad.cancelAll(client.ScopeFleet) == nil {
 		t.Errorf("ams is not missing after %+v", move)
 	}
+}
+
+// listed counts the jobs of a scope. leftOut is the list's left_out.
+func (m *member) listed(scope string) (n int, leftOut []string, _ error) {
+	for _, err := range m.List(m.w.t.Context(), client.Query{Scope: scope, LeftOut: &leftOut}) {
+		if err != nil {
+			return n, leftOut, err
+		}
+		n++
+	}
+	return n, leftOut, nil
+}
+
+func TestFilterRightAfterATakeoverFindsItsJobsAndNamesTheRegion(t *testing.T) {
+	f := newFleet(t, []string{"ams", "iad"})
+	f.must(f.iad.PauseTarget(t.Context(), "192.0.2.1"))
+	f.ams.submit(f.publicJob("job"), "replicated")
+	f.ams.die()
+	f.takeOver(false)
+	n, leftOut, err := f.iad.listed(client.ScopeFleet)
+	if n != 1 || err != nil || !slices.Equal(leftOut, []string{"region ams"}) {
+		t.Errorf("listed %d jobs without %v: %v", n, leftOut, err)
+	}
+	var cancelled int
+	var uncovered []string
+	q := client.Query{Scope: client.ScopeFleet, All: true, LeftOut: &uncovered}
+	for id, err := range f.iad.CancelMatching(t.Context(), q) {
+		f.must(id, err)
+		cancelled++
+	}
+	if cancelled != 1 || !slices.Equal(uncovered, []string{"region ams"}) {
+		t.Errorf("cancelled %d jobs without %v", cancelled, uncovered)
+	}
+}
+
+func TestNoFilterIsCompleteWithoutTheJobsOfAnAutomaticTakeover(t *testing.T) {
+	t.Parallel()
+	for _, delay := range []time.Duration{0, 80 * time.Millisecond} {
+		t.Run(delay.String(), func(t *testing.T) { listDuringAutomaticTakeover(t, delay) })
+	}
+}
+
+func listDuringAutomaticTakeover(t *testing.T, valkeyDelay time.Duration) {
+	f := newFleet(t, []string{"ams", "iad", "ord"}, "AQUIFER_REGION_FAILOVER=jobs")
+	for _, m := range f.members {
+		f.must(m.PauseTarget(t.Context(), "192.0.2.1"))
+	}
+	f.ams.submit(f.publicJob("job"), "replicated")
+	f.ams.die()
+	for _, region := range []string{"iad", "ord"} {
+		f.members[region].cable.delay.Store(int64(valkeyDelay))
+	}
+	f.until("all regions list the job", func() bool {
+		complete := true
+		for _, region := range []string{"iad", "ord"} {
+			n, _, err := f.members[region].listed(client.ScopeFleet)
+			if err == nil && n == 0 {
+				t.Fatalf("the list at %s is empty and complete", region)
+			}
+			complete = complete && err == nil
+		}
+		return complete
+	})
+}
+
+func TestNodeThatLosesValkeyBeforeItSeesATakeoverIsSkipped(t *testing.T) {
+	f := newFleet(t, []string{"ams", "iad", "ord"})
+	f.ams.submit(f.publicJob("job"), "replicated")
+	f.ams.die()
+	ord := f.members["ord"]
+	ord.cable.cut()
+	f.takeOver(false)
+	if _, _, err := ord.listed(client.ScopeNode); err == nil {
+		t.Error("the list is complete, although the node cannot read its inbox")
+	}
+	ord.cable.mend()
+	f.until("the list is complete", func() bool {
+		_, _, err := ord.listed(client.ScopeNode)
+		return err == nil
+	})
 }

@@ -318,6 +318,15 @@ end
 return n
 `
 
+// unadoptedScript returns how many copies are in the inboxes of the nodes that have renewed within the given ms.
+const unadoptedScript = `
+local n = 0
+for _, node in ipairs(call('ZRANGE', nodes, 0, -1)) do
+  if now - renewedAt(node) < tonumber(ARGV[3]) then n = n + call('ZCARD', inbox(node)) end
+end
+return n
+`
+
 // readScript returns the fields of one copy, as pageScript does. With a second argument it returns the copy only if the holder
 // has yet to adopt it, or has not renewed its lease for that many ms.
 const readScript = `
@@ -404,7 +413,7 @@ type scripts struct {
 
 	owners, usageVersions, readUsage, writeUsage, staleUsage, replaceUsage, readUsers, writeUsers script
 
-	policy, holders, export, importCopies, exported, left script
+	policy, holders, export, importCopies, exported, left, unadopted script
 }
 
 func newScripts() scripts {
@@ -418,6 +427,6 @@ func newScripts() scripts {
 		readUsers: newScript(readUsersScript), writeUsers: newScript(writeUsersScript), ordered: newScript(orderedScript),
 		due: newScript(dueScript), pick: newScript(pickScript), policy: newScript(policyScript), holders: newScript(holdersScript),
 		export: newScript(exportScript), importCopies: newScript(importScript), exported: newScript(exportedScript), left: newScript(leftScript),
-		cleared: newScript(clearedScript), original: newScript(originalScript),
+		cleared: newScript(clearedScript), original: newScript(originalScript), unadopted: newScript(unadoptedScript),
 	}
 }

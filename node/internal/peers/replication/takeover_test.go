@@ -3,7 +3,9 @@ package replication_test
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -241,4 +243,29 @@ func TestNodeIsNotMissingRightAfterItsTakeover(t *testing.T) {
 	if err := b.cancelAll(client.ScopeRegion); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestHeirIsSkippedFromTheMomentItSeesItsInbox(t *testing.T) {
+	w := newWorld(t)
+	nodes := w.startCluster([]string{"a", "b"}, nil)
+	a, b := nodes["a"], nodes["b"]
+	b.stop()
+	b.run() // a node on a new disk is skipped for any copy in its inbox
+	b.awaitCopied()
+	a.pause()
+	b.pause()
+	a.submitOwned(3)
+	b.cable.delay.Store(int64(80 * time.Millisecond))
+	a.die()
+	var takingOver sync.WaitGroup
+	defer takingOver.Wait()
+	takingOver.Go(func() { _, _ = b.TakeOver(t.Context(), "a") }) // without it, the wait below fails
+	w.until("b lists the jobs", func() bool {
+		waiting := b.status().JobsToAdopt
+		n, _, err := b.listed(client.ScopeNode)
+		if err == nil && n < waiting {
+			t.Fatalf("the list is complete with %d of %d jobs", n, waiting)
+		}
+		return n == 3
+	})
 }

@@ -134,7 +134,8 @@ func Ask[R any](ctx context.Context, p *Peers, q Request[R]) (result Result[R], 
 		asking.Go(func() { result.Members, members = askMembers(ctx, p, q) })
 	}
 	if p != nil && q.Scope == Fleet {
-		asking.Go(func() { result.Regions, regions, result.Retired = askRegions(ctx, p, q) })
+		active := p.OtherRegions() // one that retires meanwhile may give its jobs to a node that has already responded
+		asking.Go(func() { result.Regions, regions, result.Retired = askRegions(ctx, p, q, active) })
 	}
 	if q.Self != nil {
 		result.Self, err = q.Self(ctx)
@@ -161,7 +162,9 @@ func askMembers[R any](ctx context.Context, p *Peers, q Request[R]) (_ map[strin
 	return responses, missing
 }
 
-func askRegions[R any](ctx context.Context, p *Peers, q Request[R]) (_ map[string]R, missing []Missing, retired []string) {
+func askRegions[R any](
+	ctx context.Context, p *Peers, q Request[R], active []string,
+) (_ map[string]R, missing []Missing, retired []string) {
 	listed := p.Regions.PeerIDs()
 	lost, err := p.Census.Lost(q.Results)
 	if err != nil {
@@ -174,7 +177,7 @@ func askRegions[R any](ctx context.Context, p *Peers, q Request[R]) (_ map[strin
 		}
 	}
 	for name, err := range failures {
-		if p.Census.Retired(name) {
+		if p.Census.Retired(name) && !slices.Contains(active, name) {
 			retired = append(retired, name)
 		} else {
 			missing = append(missing, Missing{Region: name, Err: err})
