@@ -89,6 +89,7 @@ func (h *handler) applyPause(ctx context.Context, q pauseRequest) (status pauses
 	var others []pauses.RegionView
 	if fleet && !q.backends.Empty() { // first, so that the states that Set collects are those after the change
 		others = h.Pauses.SetInRegions(ctx, q.backends, q.paused)
+		q.backends = q.backends.InFleet()
 	}
 	switch {
 	case wide && h.Pauses.Shares(q.host) && !(fleet && q.isRoute):

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -16,12 +17,24 @@ type Condition struct {
 	At                        int64
 }
 
+// fleetSuffix ends the key of a second record that a command for all regions writes. v0.11.0 passes it on unread.
+const fleetSuffix = "/for the fleet"
+
+// pausedInFleet reports whether a command for all regions has paused a backend since its last change in this one.
+func (rs records) pausedInFleet(b Backend) bool {
+	return rs.paused(b) && rs.latest(b) == later(rs[b.key()+fleetSuffix], rs[b.entryKey()+fleetSuffix])
+}
+
 // InEffect returns the paused backends, and the pauses and limits of the node's overrides, each with the time of its command.
 func (s *Service) InEffect(overrides map[string]store.Override) (all []Condition) {
 	rs := s.current()
 	for _, b := range s.cfg.Pools.Members() {
 		if r := rs.latest(b); r.Paused {
-			all = append(all, Condition{Kind: "paused", Name: b.Name, Reach: string(fanout.Region), At: r.At})
+			c := Condition{Kind: "paused", Name: b.Name, Reach: string(fanout.Region), At: r.At}
+			if rs.pausedInFleet(b) {
+				c.Scope = fanout.Fleet
+			}
+			all = append(all, c)
 		}
 	}
 	commands := rs.limits()
@@ -31,10 +44,16 @@ func (s *Service) InEffect(overrides map[string]store.Override) (all []Condition
 			if r := rs[routeKey(host)]; r.Paused {
 				c.At = r.At
 			}
-			if isLoopback(host) {
-				c.Reach = string(fanout.Node)
-			} else if rs[regionKey(host, allRegions)].Paused {
+			switch {
+			case rs[regionKey(host, allRegions)].Paused:
 				c.Scope = fanout.Fleet
+			case rs.pausedInFleet(Backend{Pool: host, Name: wholeRoute}):
+				c.Scope = fanout.Fleet
+				if _, isPool := job.PoolOfHost(host); isPool || isLoopback(host) { // its servers differ by region
+					c.Reach = string(fanout.Region)
+				}
+			case isLoopback(host):
+				c.Reach = string(fanout.Node)
 			}
 			all = append(all, c)
 		}

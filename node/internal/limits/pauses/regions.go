@@ -174,7 +174,7 @@ func (s *Service) ServeRegion(w http.ResponseWriter, r *http.Request) {
 			sel.keys = append(sel.keys, b.key())
 		}
 		if request.Paused != nil && !sel.Empty() {
-			err = s.setInCluster(r.Context(), sel, *request.Paused)
+			err = s.setInCluster(r.Context(), sel.InFleet(), *request.Paused)
 		}
 		response.Views = make(map[string]View)
 		for key, backends := range s.sendersFor(request) { // again, for the requests in flight after the change

@@ -146,6 +146,16 @@ type Selection struct {
 // Empty reports whether no backend is selected.
 func (sel Selection) Empty() bool { return len(sel.keys) == 0 }
 
+// InFleet returns a selection whose change also records that it was meant for all regions.
+func (sel Selection) InFleet() Selection {
+	keys := slices.Clone(sel.keys)
+	for _, key := range sel.keys {
+		keys = append(keys, key+fleetSuffix)
+	}
+	sel.keys = keys
+	return sel
+}
+
 // Select returns the backends with a name, or else those at that address. pool may be "" for all pools.
 func (s *Service) Select(pool, name string) Selection {
 	var named, addressed []string

@@ -75,6 +75,8 @@ func (d *diagnosis) reportCondition(g conditionGroup) {
 	command := "aquifer " + verb + " " + shellWord(g.Name)
 	if scope == fanout.Fleet || scope == fanout.Region && g.Kind == "limited" { // the others default to the region
 		command += " --" + string(scope)
+	} else if g.Scope == fanout.Fleet && g.Reach == "region" {
+		command += " --fleet"
 	}
 	noticef := d.noticesWith(fleetwire.Notice{
 		Kind: g.Kind, Subject: g.Name, Nodes: idsOf(g.nodes), At: g.At, Limits: g.Limits,
@@ -100,7 +102,12 @@ func (d *diagnosis) reportCondition(g conditionGroup) {
 func (d *diagnosis) commandScope(g conditionGroup) (_ fanout.Scope, place string) {
 	atOthers := slices.ContainsFunc(g.nodes, func(n Node) bool { return n.ID != d.Self.ID })
 	elsewhere := slices.ContainsFunc(g.nodes, func(n Node) bool { return n.Region != d.Self.Region })
+	here := slices.ContainsFunc(g.nodes, func(n Node) bool { return n.Region == d.Self.Region })
 	switch {
+	case g.Reach == "region" && g.Scope == fanout.Fleet && here:
+		return fanout.Fleet, ""
+	case g.Reach == "region" && g.Scope == fanout.Fleet:
+		return "", " with the --server of one of these nodes"
 	case g.Reach == "node" && atOthers:
 		return "", " with the --server of each of these nodes"
 	case g.Reach == "region" && elsewhere:

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
@@ -69,4 +70,35 @@ func TestNoticesKeepTheScopeOfTheFleetWhileOtherRegionsAreAway(t *testing.T) {
 			t.Errorf("got %s, %v", got, err)
 		}
 	})
+}
+
+func withRoutesToOneServerEach(c *node.Config) {
+	backends := []node.Backend{{URL: "http://gpu.test"}}
+	c.Routes = map[string]node.Route{"one": {URL: "http://api.test"}, "many": {Backends: &backends}}
+}
+
+func TestNoticeEndsTheFleetsPauseOfARouteOrABackendEverywhere(t *testing.T) {
+	for name, route := range map[string]string{"api.test": "one", "pool@many": "many", "http://gpu.test": ""} {
+		run(t, 2, func(t *testing.T, w *world) {
+			at := w.ord[0].Client()
+			for _, scope := range []string{client.ScopeRegion, client.ScopeFleet} {
+				if _, err := at.SetPausedIn(t.Context(), scope, name, route, true); err != nil {
+					t.Fatal(err)
+				}
+				health, err := at.FleetHealthIn(t.Context(), client.ScopeRegion)
+				if err != nil || len(health.NoticeDetails) != 1 {
+					t.Fatalf("%s: got %q, %v", name, health.Notices, err)
+				}
+				notice := health.NoticeDetails[0]
+				if strings.HasSuffix(notice.Command, " --fleet") != (scope == client.ScopeFleet) {
+					t.Errorf("%s in the %s: got %s", name, scope, notice.Text)
+				}
+				if _, err := at.SetPausedIn(t.Context(), notice.Scope, notice.Subject, "", false); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(2 * time.Second)
+				w.wantNotices()
+			}
+		}, withRoutesToOneServerEach)
+	}
 }
