@@ -24,6 +24,7 @@ type DownHost struct {
 	Jobs     int      `json:"jobs"`
 	Webhooks int      `json:"webhooks"`
 	Partial  bool     `json:"partial,omitzero"` // only a path is down
+	Paused   bool     `json:"paused,omitzero"`  // only paused jobs wait, so Until does not apply
 	Since    int64    `json:"since"`
 	Until    int64    `json:"until"` // when the work begins to fail
 	Error    string   `json:"error,omitempty"`

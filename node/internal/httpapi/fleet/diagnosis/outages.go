@@ -20,12 +20,20 @@ func (d *diagnosis) checkOutages() (hosts []fleetwire.DownHost) {
 	var parts []fleetwire.DownHost
 	var unparsed []string
 	for _, n := range d.inScope() {
-		if parts = append(parts, n.DownHosts...); len(n.DownHosts) > 0 {
+		add := func(h fleetwire.DownHost) {
+			pauses := func(c Condition) bool { return c.Kind == "paused" && c.Name == h.Host }
+			h.Paused = h.Webhooks == 0 && slices.ContainsFunc(n.Conditions, pauses)
+			parts = append(parts, h)
+		}
+		for _, h := range n.DownHosts {
+			add(h)
+		}
+		if len(n.DownHosts) > 0 {
 			continue
 		}
 		for _, text := range n.Outages {
 			if h, ok := parseOutage(text, n.ID, d.Now); ok {
-				parts = append(parts, h)
+				add(h)
 			} else {
 				unparsed = append(unparsed, text)
 			}
@@ -52,7 +60,12 @@ func addOutage(sum *fleetwire.DownHost, h fleetwire.DownHost) {
 	sum.Webhooks += h.Webhooks
 	sum.Partial = sum.Partial && h.Partial
 	sum.Since = min(sum.Since, h.Since)
-	sum.Until = min(sum.Until, h.Until)
+	if sum.Paused == h.Paused {
+		sum.Until = min(sum.Until, h.Until)
+	} else if sum.Paused {
+		sum.Until = h.Until
+	}
+	sum.Paused = sum.Paused && h.Paused
 	sum.Error = cmp.Or(sum.Error, h.Error)
 	sum.Nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(sum.Nodes, h.Nodes))))
 }
@@ -67,8 +80,12 @@ func DescribeOutages(hosts []fleetwire.DownHost) (texts []string) {
 		} else if h.Jobs == 0 {
 			work = fmt.Sprintf("webhooks (%d)", h.Webhooks)
 		}
-		text := fmt.Sprintf("%s has been down since %s UTC. Its %s wait at %s, and begin to fail at %s UTC.",
-			h.Target, clock(h.Since), work, list(h.Nodes), clock(h.Until))
+		outlook := "and begin to fail at " + clock(h.Until) + " UTC"
+		if h.Paused {
+			outlook = "where it is paused"
+		}
+		text := fmt.Sprintf("%s has been down since %s UTC. Its %s wait at %s, %s.",
+			h.Target, clock(h.Since), work, list(h.Nodes), outlook)
 		if h.Partial {
 			text = "A path of " + text
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -83,5 +84,19 @@ func TestOnlyTheLargestOutagesGetAParagraph(t *testing.T) {
 	if len(got.DownHosts) != 25 || got.DownHosts[0].Host != "h24" ||
 		!slices.Equal(got.Outages[maxOutages:], []string{"Work waits for more hosts that are down (15)."}) {
 		t.Errorf("got %+v and %q", got.DownHosts, got.Outages)
+	}
+}
+
+func TestPausedJobsDoNotBeginToFail(t *testing.T) {
+	pause := func(n *Node) { n.Conditions = []Condition{{Kind: "paused", Name: "api.test"}} }
+	w := newWorld().down("ams", time.Second, fleetwire.DownHost{Jobs: 1}).
+		down("ord", time.Minute, fleetwire.DownHost{Jobs: 7}).edit("ord", pause)
+	for scope, want := range map[fanout.Scope]string{
+		fanout.Region: "wait at ord-1 and ord-2, where it is paused.",
+		fanout.Fleet:  "begin to fail at 02:46:39 UTC.", // those of ams
+	} {
+		if got := w.diagnose(scope).Outages; len(got) != 1 || !strings.HasSuffix(got[0], want) {
+			t.Errorf("%s: got %q, want %q", scope, got, want)
+		}
 	}
 }
