@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/x509"
+	"encoding/hex"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -209,4 +210,11 @@ func TestChangedCertificateNeedsNoReload(t *testing.T) {
 			t.Error(text)
 		}
 	})
+}
+
+func TestTheSameFileKeepsItsDigest(t *testing.T) {
+	c := Config{Routes: map[string]Route{"a": {Backends: &[]Backend{{}}}}}
+	if sum := c.fileSum(); hex.EncodeToString(sum[:8]) != "87b7526fec8f7c22" {
+		t.Errorf("got %x; give the digests in drift.message a new field number, once in each release", sum[:8])
+	}
 }

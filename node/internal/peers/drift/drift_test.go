@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 )
 
 // peer is a cluster whose only other member is b.
@@ -37,5 +39,18 @@ func TestMembersAgreeUnderAnySharedSecret(t *testing.T) {
 		if unknown := a.Refresh(t.Context()); unknown != nil || len(a.Differing()) != c.differing {
 			t.Errorf("%+v: unknown %v, differing %v", c, unknown, a.Differing())
 		}
+	}
+}
+
+func TestDigestsOfV0110AreNotCompared(t *testing.T) {
+	type released struct {
+		From    string   `cbor:"1,keyasint"`
+		Digests []string `cbor:"3,keyasint"`
+	}
+	m := NewMonitor("a", peer{}, nil)
+	m.Set([]byte("same"))
+	_, err := exchange.Send(t.Context(), peer{m}, "a", PeerPath, released{"b", []string{"another form"}})
+	if err != nil || m.Differing() != nil {
+		t.Errorf("%v differ: %v", m.Differing(), err)
 	}
 }
