@@ -13,14 +13,18 @@ import (
 func resolveRoute(ctx context.Context, remote *client.Client, name string) string {
 	routes, _ := remote.Routes(ctx, "") // an earlier release has no GET /routes, and the override's request reports any other error
 	for _, r := range routes {
-		if r.Name == name && r.PoolID != "" {
-			return job.PoolHost(r.PoolID)
-		}
 		if r.Name == name {
-			return job.Lane{Target: job.TargetOf(r.URL)}.Host()
+			return hostOfRoute(r)
 		}
 	}
 	return name
+}
+
+func hostOfRoute(r client.Route) string {
+	if r.PoolID != "" {
+		return job.PoolHost(r.PoolID)
+	}
+	return job.Lane{Target: job.TargetOf(r.URL)}.Host()
 }
 
 // limitCommand replaces or removes the limit override of a host.
@@ -66,7 +70,7 @@ func (c *limitCommand) Run(p *process, remote *client.Client) error {
 	if list.Scope != scope && !c.Node {
 		return errors.New("the node runs an earlier release, and has changed only itself; send the command to an upgraded node, or to each with --node")
 	}
-	return checkConfirmed(list)
+	return checkConfirmed(remote, list)
 }
 
 func (*limitCommand) examples() string {

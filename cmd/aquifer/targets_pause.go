@@ -56,7 +56,7 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ clien
 		warnIfUnused(p, remote, f.scope(client.ScopeRegion), name, ", and no such route or backend; aquifer status lists the names")
 	}
 	if list.PendingWebhooks > 0 {
-		fmt.Fprintf(p.stderr, "resumed %s to %s\n", plural(list.PendingWebhooks, "webhook"), printable(name))
+		fmt.Fprintf(p.stderr, "resumed the webhooks to %s; this node has %d\n", printable(name), list.PendingWebhooks)
 	}
 	if !list.OnlyThisNode && (isHost || len(shown.Targets) > 0) {
 		shown.Targets = f.summed(p, remote, f.scope(client.ScopeRegion), name, shown.Targets)
@@ -68,7 +68,7 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ clien
 	if err := f.printList(p, shown); err != nil || !f.Fleet {
 		return list, isHost, err
 	}
-	return list, isHost, reportFleetChange(p, list)
+	return list, isHost, reportFleetChange(p, remote, list)
 }
 
 // send requests the change. An earlier release knows only the scope fleet, and is then asked for its default.
@@ -87,20 +87,27 @@ func (f pauseFlags) checkNodes(remote *client.Client, list client.TargetList) er
 			return errors.New("the node runs an earlier release, and has changed only itself; send the command to an upgraded node, or to each with --node")
 		}
 	}
-	return checkConfirmed(list)
+	return checkConfirmed(remote, list)
 }
 
-func checkConfirmed(list client.TargetList) error {
+func checkConfirmed(remote *client.Client, list client.TargetList) error {
 	if len(list.MissingNodes) == 0 {
 		return nil
 	}
-	return fmt.Errorf("not confirmed by %s, whose jobs may not follow the change; the other nodes have it\n"+
-		"Repeat the command once all are back or upgraded. To move a node's jobs: aquifer cluster takeover NODE\n"+
-		"If its disk is gone: aquifer cluster forget NODE", printable(strings.Join(list.MissingNodes, ", ")))
+	advice := "Repeat the command once all are back or upgraded."
+	isNode := func(name string) bool { return !strings.Contains(name, " ") } // unlike "region ams"
+	if slices.ContainsFunc(list.MissingNodes, isNode) {
+		if h, err := remote.Health(context.Background()); err == nil && h.Replication != nil {
+			advice += "\nTo move the jobs of a node that is down: aquifer cluster takeover NODE"
+		}
+		advice += "\nIf a node's disk is gone: aquifer cluster forget NODE"
+	}
+	return fmt.Errorf("not confirmed by %s, whose jobs may not follow the change; the other nodes have it\n%s",
+		printable(strings.Join(list.MissingNodes, ", ")), advice)
 }
 
 // reportFleetChange names the other regions that a change with --fleet has affected. It returns an error if one may have missed it.
-func reportFleetChange(p *process, list client.TargetList) error {
+func reportFleetChange(p *process, remote *client.Client, list client.TargetList) error {
 	if list.Scope == "" {
 		return errors.New("the node runs an earlier release, which has ignored --fleet; repeat the command in each region without it")
 	}
@@ -114,15 +121,20 @@ func reportFleetChange(p *process, list client.TargetList) error {
 	}
 	if silent := regionsIn("unknown", list, list); silent != "" {
 		return errors.Join(fmt.Errorf("not confirmed by every node of %s; the other regions have the change; "+
-			"repeat the command once they are back or upgraded", silent), checkConfirmed(list))
+			"repeat the command once they are back or upgraded", silent), checkConfirmed(remote, list))
 	}
 	return nil
 }
 
-// otherRegions returns the other regions' present use of the servers of a pause.
+// otherRegions returns the other regions' present use of the servers of a pause. A stopped node leaves the state of a
+// host unknown. As in this region, that does not fail the pause of a backend at that host.
 func otherRegions(paused, now client.TargetList) []client.RegionBackend {
-	return slices.DeleteFunc(slices.Clone(now.OtherRegions), func(r client.RegionBackend) bool {
+	all := slices.DeleteFunc(slices.Clone(now.OtherRegions), func(r client.RegionBackend) bool {
 		return !slices.ContainsFunc(paused.Backends, func(b client.BackendState) bool { return b.PoolID == r.PoolID && b.Name == r.Name })
+	})
+	return slices.DeleteFunc(slices.Clone(all), func(r client.RegionBackend) bool {
+		isBackendThere := func(b client.RegionBackend) bool { return b.Region == r.Region && b.Name != wholeHost }
+		return r.Name == wholeHost && r.State == "unknown" && slices.ContainsFunc(all, isBackendThere)
 	})
 }
 

@@ -172,3 +172,74 @@ func TestHeadlineCountsTheHostsThatAreDown(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+// withReply responds to one path with a body, and passes other requests to next.
+func withReply(path, body string, next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == path {
+			answer(200, body)(w, r)
+		} else {
+			next(w, r)
+		}
+	}
+}
+
+func TestUnconfirmedOverrideGivesOnlyAdviceThatWorks(t *testing.T) {
+	const replicated = `{"status": "ok", "replication": {"state": "ok"}}`
+	for _, c := range []struct {
+		missing, health  string
+		takeover, forget bool
+	}{
+		{"ams-2", replicated, true, true},
+		{"ams-2", `{"status": "ok"}`, false, true},
+		{"region ams", replicated, false, false},
+	} {
+		change := answer(200, `{"targets": [], "scope": "fleet", "missing_nodes": ["`+c.missing+`"]}`)
+		h := withReply("/health", c.health, change)
+		got := against(t, h, "", "targets", "limit", "api.test", "--rps", "1", "--fleet")
+		if got.code != exitFailed || strings.Contains(got.stderr, "takeover") != c.takeover ||
+			strings.Contains(got.stderr, "forget") != c.forget {
+			t.Errorf("%+v: got %+v", c, got)
+		}
+	}
+}
+
+func TestBackendDeployOnlyWarnsOfAStoppedNodeInAnotherRegion(t *testing.T) {
+	const host, backend = `"pool_id": "gpu:80", "name": "all calls"`, `"pool_id": "llm", "name": "gpu-2"`
+	const state = `"targets": [], "scope": "fleet",
+		"backends": [{"state": "paused", ` + host + `}, {"state": "paused", ` + backend + `}],
+		"other_regions": [{"region": "ams", "state": "unknown", ` + host + `},
+			{"region": "ams", "state": "paused", ` + backend + `}]`
+	h := withReply("/targets", "{"+state+"}", answer(200, `{"missing_nodes": ["ams-2"], `+state+`}`))
+	got := against(t, h, "", "targets", "pause", "gpu:80", "--fleet", "--wait")
+	if got.code != exitDone || !strings.Contains(got.stderr, "warning: not confirmed by ams-2") {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestHostOfARouteIsNoUnknownName(t *testing.T) {
+	const routes = `{"routes": [{"name": "many", "pool_id": "many"}, {"name": "one", "url": "http://api.test/v1"}]}`
+	h := withReply("/routes", routes, answer(200, `{"targets": [], "scope": "region"}`))
+	for name, warns := range map[string]bool{"pool@many": false, "api.test": false, "other.test": true} {
+		if got := against(t, h, "", "targets", "resume", name); strings.Contains(got.stderr, "no such route") != warns {
+			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}
+
+func TestResumeSaysWhoseWebhooksItCounts(t *testing.T) {
+	h := answer(200, `{"targets": [], "scope": "region", "pending_webhooks": 3}`)
+	if got := against(t, h, "", "targets", "resume", "hooks.test"); !strings.Contains(got.stderr, "this node has 3") {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestFilterWarnsOfAnEmptiedRegion(t *testing.T) {
+	h := answer(200, `{"jobs": [], "cancelled": [], "left_out": ["region ams"]}`)
+	for _, verb := range []string{"list", "cancel"} {
+		got := against(t, h, "", "job", verb, "--key-prefix", "bad-", "--fleet")
+		if got.code != exitDone || !strings.Contains(got.stderr, "warning: the emptied region ams has not responded") {
+			t.Errorf("%s: got %+v", verb, got)
+		}
+	}
+}

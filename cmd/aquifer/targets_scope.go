@@ -103,6 +103,10 @@ func (f targetFlags) summed(
 // warnIfUnused warns if no node of a scope has had work for a host. A node accepts any host, so a misspelling would go unnoticed.
 func warnIfUnused(p *process, remote *client.Client, scope, name, advice string) {
 	host := hostOf(name)
+	routes, _ := remote.Routes(context.Background(), "") // an earlier release has no GET /routes
+	if slices.ContainsFunc(routes, func(r client.Route) bool { return hostOfRoute(r) == host }) {
+		return
+	}
 	list, _ := remote.TargetsIn(context.Background(), scope) // without a list, the warning only lacks its hint
 	var used, otherPorts []string
 	for _, t := range list.Targets {
