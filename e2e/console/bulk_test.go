@@ -71,7 +71,7 @@ func TestCancelABadBatchAndRedriveAnotherInTwoRegions(t *testing.T) {
 	p.see("This page may be incomplete")
 	ams[0].stop()
 	p.act("Cancel jobs", "This affects 30 jobs in all regions.", "Not counted: region ams")
-	p.confirm("30 jobs cancelled.", "Not reached: region ams")
+	p.confirm("30 jobs cancelled in all regions.", "Not reached: region ams")
 	p.inspect("not-reached", "#/jobs?key_prefix=invoice-")
 }
 
@@ -126,4 +126,22 @@ func TestARedriveWaitsForRoomAndCanBeStopped(t *testing.T) {
 	p.confirm("Waiting to continue")
 	n.expect("POST", "/targets/api.example.com/resume", "running")
 	p.see("14 jobs redriven on this node.")
+}
+
+func TestAnActionAfterAnIncompleteCountSparesLaterJobsAndKeepsItsScope(t *testing.T) {
+	t.Parallel()
+	ord, ams := startRegions(t)
+	ord[0].submitAsMany(1, delayed("early-"))
+	p := openConsole(ord[0], "#/jobs")
+	p.press("[role=switch]")
+	p.see("in all regions")
+	ams[0].stop()
+	ams[1].stop()
+	p.act("Cancel jobs", "This affects 10 jobs in all regions.", "Not counted: region ams", "every unfinished job")
+	ord[0].submitAsMany(1, delayed("late-"))
+	p.confirm("Not reached: region ams")
+	const want = "10 jobs cancelled in all regions."
+	if got := evaluate[string](p, `document.querySelector("dialog [role=status]").innerText`); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }

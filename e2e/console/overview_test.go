@@ -150,3 +150,14 @@ func TestTheOverviewSaysWhatAnEarlierReleaseDoesNotReport(t *testing.T) {
 	p.see("Overview of 3 nodes", "They lack the history of region iad.", "lack a region that runs an earlier release")
 	p.waitFor(tile("Backlog") + `.startsWith("70") && ` + tile("Accepted") + `.includes("\n0 since start")`)
 }
+
+func TestTheBadgeOfAPartlyPausedTargetFitsAPhone(t *testing.T) {
+	t.Parallel()
+	ord, ams := startRegions(t)
+	ams[0].submitAsMany(1, client.Submission{URL: "http://api.example.com/"})
+	ord[0].expect("POST", "/targets/api.example.com/pause?scope=region", "paused")
+	ord[0].submitAsMany(1, client.Submission{URL: "http://api.example.com/"})
+	p := openConsole(ord[0], "")
+	p.press("[role=switch]")
+	p.inspect("partly-paused", "#/", "paused on 2 nodes")
+}

@@ -32,6 +32,11 @@ func (p page) inspect(name, fragment string, texts ...string) {
 		if evaluate[bool](p, `[...document.querySelectorAll("html, .card")].some((e) => e.scrollWidth > e.clientWidth)`) {
 			p.t.Errorf("%s is too wide for %d pixels", name, screen.width)
 		}
+		const badgeOverflows = `[...document.querySelectorAll("td > .badge")].some((e) =>
+			e.getBoundingClientRect().right > e.parentElement.getBoundingClientRect().right + 1)`
+		if evaluate[bool](p, badgeOverflows) {
+			p.t.Errorf("a badge of %s overflows its cell at %d pixels", name, screen.width)
+		}
 		if *screenshots != "" {
 			image, err := chromedp.Run(p.ctx, chromedp.FullScreenshot(100))
 			check(p.t, err)

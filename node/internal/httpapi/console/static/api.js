@@ -13,6 +13,11 @@ export const token = {
   clear: () => sessionStorage.removeItem(tokenKey),
 };
 
+let latestDate;
+
+/** Returns the node's time at its latest response, in Unix ms, rounded down to a second. */
+export const nodeTime = () => Date.parse(latestDate) || Date.now();
+
 /** A failed request. status is 0 if the node did not respond. retryMS is how long to wait before a repeat. */
 export class APIError extends Error {
   constructor(status, message, retryMS) {
@@ -57,6 +62,7 @@ async function request(method, path, body, format = "json", limitMS = timeoutMS)
   } catch {
     throw new APIError(0, "the node did not respond");
   }
+  latestDate = response.headers.get("Date");
   const data = await response[response.ok ? format : "json"]().catch(() => null); // a proxy's error page is not JSON
   if (response.ok && data) return data;
   if (response.ok && format === "blob") throw new APIError(0, "the response was cut off");

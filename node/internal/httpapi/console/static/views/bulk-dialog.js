@@ -1,7 +1,7 @@
 // The actions on all jobs or webhooks that a filter matches. Each counts them first, and then shows its progress.
 
 import { openDialog } from "../actions.js";
-import { get, postPage } from "../api.js";
+import { get, nodeTime, postPage } from "../api.js";
 import { code, facts, meter } from "../components.js";
 import { h, render } from "../dom.js";
 import { count, plural } from "../format.js";
@@ -47,7 +47,7 @@ async function eachPage(dialog, next) {
   return [...skipped.values()].join(" ");
 }
 
-/** Counts the jobs of a filter. until limits a later request to those, unless the count is incomplete. */
+/** Counts the jobs of a filter. until keeps a later request from the jobs that arrive after the count. */
 async function countJobs(dialog, filter, onProgress) {
   let total = 0;
   let latest = 0;
@@ -58,7 +58,8 @@ async function countJobs(dialog, filter, onProgress) {
     onProgress(total);
     return page;
   });
-  return { total, skipped, until: !skipped && latest + 1 };
+  const afterCounted = latest + 1 || nodeTime() + 1000;
+  return { total, skipped, until: skipped ? Math.max(afterCounted, nodeTime()) : afterCounted };
 }
 
 /**
@@ -69,6 +70,9 @@ export async function openBulkDialog(action, filter, where) {
   const { noun, verb, path, list, parameters, body } = action;
   const status = h("p", { role: "status" }, "Counting…");
   const shown = Object.entries(filterOf(filter)).map(([name, value]) => [labels[name], code(value)]);
+  const selects = Object.keys(filterOf(filter)).some((name) => name !== "status");
+  const state = filter.status === "queued" ? "unfinished" : filter.status;
+  const everything = !selects && h("p", {}, h("strong", {}, `No filter is set: this is every ${state} job ${where}.`));
   let counted;
   let done = 0;
   const result = () => `${plural(done, noun)} ${verb}`;
@@ -83,13 +87,13 @@ export async function openBulkDialog(action, filter, where) {
     const skipped = await eachPage(dialog, (cursor) => changePage(values, cursor)).catch((error) => {
       throw Object.assign(error, { message: `Stopped with ${result()}: ${error.message}` });
     }).finally(() => {
-      render(status, `${result()}.`);
+      render(status, `${result()} ${where}.`);
       submit.disabled = false;
     });
     if (skipped) throw new Error(`Not reached: ${skipped} Repeat this when it is back.`);
     return `${result()} ${where}.`;
   };
-  const dialog = openDialog({ ...action, fields: [facts(shown), action.fields, status], action: apply });
+  const dialog = openDialog({ ...action, fields: [facts(shown), everything, action.fields, status], action: apply });
   const submit = dialog.querySelector("button:last-child");
   submit.disabled = true;
   try {
