@@ -150,7 +150,7 @@ func TestPauseOfTheFleetNamesTheNodesThatHaveNotConfirmedIt(t *testing.T) {
 	h := answer(200, `{"targets": [], "scope": "fleet", "backends": [{`+host+`}], "missing_nodes": ["ams-2"],
 		"other_regions": [{"region": "ams", "state": "unknown", `+host+`}]}`)
 	got := against(t, h, "", "targets", "pause", "api.test", "--fleet")
-	if got.code != exitFailed || !strings.Contains(got.stderr, "ams-2") || !strings.Contains(got.stderr, "takeover") {
+	if got.code != exitFailed || !strings.Contains(got.stderr, "ams-2") || !strings.Contains(got.stderr, "forget") {
 		t.Errorf("got %+v", got)
 	}
 }
