@@ -78,6 +78,9 @@ func (a absentees) Lost(results bool) (regions []string, err error) {
 func (a absentees) Retired(region string) bool {
 	// A takeover may have covered only some nodes, or have left jobs without a copy.
 	takenOver := a.w.regionMoves.TakenOver(region) && !slices.Contains(a.w.census.RegionsWith(census.Jobs), region)
+	if r := a.w.storage.replicator; r != nil && a.w.census.TakenOverWithin(r.StaleAfter()/2) {
+		takenOver = false // v0.11.0 finishes a takeover before its members have seen their inboxes
+	}
 	return (takenOver || a.w.regionMoves.Retired(region)) && len(a.w.regions.Responding()[region]) == 0
 }
 
@@ -171,15 +174,33 @@ func (w *peerWiring) configureCensus(c *api.Config) {
 		moved, err := r.TakeOver(ctx, node)
 		if err == nil {
 			t.Record(census.Dead, t.Region, node)
+			adopted := chans.Go(func() { r.AwaitAdoption(ctx) })
 			t.AwaitTakeover(ctx, node) // so that the operator's next command does not miss the node
+			<-adopted
 			t.Flush(ctx)
 		}
 		return moved, err
 	}
 	c.Unrestored = func() string {
-		if s := r.Status(); s.JobsToAdopt > s.UnreadableCopies && t.TakenOverWithin(adoptionTime) {
+		if w.awaitsTakenCopies() {
 			return t.ID
 		}
 		return r.Unrestored()
 	}
+}
+
+// awaitsTakenCopies reports whether copies from a takeover may be on their way to a store, through this node.
+func (w *peerWiring) awaitsTakenCopies() bool {
+	t, r := &w.census, w.storage.replicator
+	takenWithin := func(d time.Duration) bool {
+		return t.TakenOverWithin(d) || w.failover != nil && w.regionMoves.TakenWithin(d)
+	}
+	outdated := takenWithin(min(time.Since(r.CheckedAt()), adoptionTime)) && !r.Refresh(context.Background())
+	if outdated || w.failover != nil && w.failover.TakingOver() {
+		return true
+	}
+	// Another member may have the evidence of a takeover before this one.
+	mayBeTaken := takenWithin(adoptionTime) || slices.ContainsFunc(t.Away(census.Work, nil), r.Lapsed)
+	s := r.Status()
+	return mayBeTaken && s.JobsToAdopt > s.UnreadableCopies
 }
