@@ -17,6 +17,8 @@ const (
 	restartTime = 30 * time.Second
 	// surgeTime is how long before a member's shutdown a deployment may have started its replacement.
 	surgeTime = time.Minute
+	// startSpread is how far apart two members may start together. Neither then replaces the other.
+	startSpread = 2 * time.Second
 )
 
 // Await returns once the node has asked the other members for their tables, or ctx has ended.
@@ -71,7 +73,8 @@ func (t *Table) Restarting() (ids []string) {
 	present := t.Members.PeerIDs()
 	for _, e := range t.members() {
 		justLeft := e.Stopped && e.Age(time.Now()) < restartTime && !e.Has(Released) && !t.among(present, e)
-		if justLeft && !t.startedSince(max(e.At-surgeTime.Milliseconds(), e.StartedAt)) {
+		earliestReplacement := max(e.At-surgeTime.Milliseconds(), e.StartedAt+startSpread.Milliseconds())
+		if justLeft && !t.startedSince(earliestReplacement) {
 			ids = append(ids, e.ID)
 		}
 	}

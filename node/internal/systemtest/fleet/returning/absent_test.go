@@ -184,7 +184,7 @@ func TestCrashedMemberFailsAPauseUnlessItWasIdleAndIsReplaced(t *testing.T) {
 func TestMemberThatHasJustShutDownFailsAPauseForAWhile(t *testing.T) {
 	for _, replaced := range []bool{false, true} {
 		run(t, "gossip", func(t *testing.T, w *world) {
-			time.Sleep(2 * time.Minute)
+			time.Sleep(10 * time.Second)
 			if replaced {
 				w.start(w.member("c"))
 			}
