@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -65,7 +66,8 @@ func New(c Config) (*Link, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Link{options: o, timeout: c.Timeout, limit: max(ioTimeout, c.Timeout), breaker: breaker{log: c.Logger}}
+	log := cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	l := &Link{options: o, timeout: c.Timeout, limit: max(ioTimeout, c.Timeout), breaker: breaker{log: log}}
 	l.options.ConnWriteTimeout = l.limit
 	l.options.DialCtxFn = l.dial
 	l.addRoundTrips = c.AddRoundTrips

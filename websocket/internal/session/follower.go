@@ -15,9 +15,6 @@ const heartbeat = 5 * time.Second
 // followerTimeout is how long after their last heartbeat the followers count as gone.
 const followerTimeout = heartbeat * 3 / 2
 
-// storeAwayTime is more than a working store takes for a call.
-const storeAwayTime = time.Second
-
 // follower uses another socket's connection to a raw backend. It runs in the goroutine that later dials, which owns its state.
 type follower struct {
 	*env

@@ -47,8 +47,8 @@ type recorder struct {
 	lastID             string          // of the last ack or event recorded
 	fullSince, retryAt time.Time       // zero while the store takes entries
 	appendingSince     time.Time       // zero between two appends
-	holdUntil          time.Time       // see holdsCommands
-	holdTimer          *time.Timer     // nil until commands are held
+	withholdUntil      time.Time       // see withholdsCommands
+	withholdTimer      *time.Timer     // nil until commands are withheld
 }
 
 // Open registers the writer in this process. It precedes every other call, and does not need the monitor.
@@ -67,7 +67,7 @@ func (r *recorder) Close() {
 // Start counts the commands that earlier sockets have left in the store.
 func (r *recorder) Start(state transcript.State) {
 	r.queued.count, r.queuedIn = state.Queued, state.Epoch
-	r.holdUntil = time.Now().Add(r.DeadSocketTime + backendCloseTimeout)
+	r.withholdUntil = time.Now().Add(r.DeadSocketTime + backendCloseTimeout)
 	if r.site.OneConnection {
 		r.staleUpTo = state.At(state.Newest)
 	}
@@ -123,24 +123,24 @@ func (r *recorder) Idle() bool { return !r.recording }
 // due reports whether there is a reason for a batch. A raw session's settled commands wait for the next one.
 func (r *recorder) due() bool {
 	settles := len(r.reported) > 0 && !r.raw
-	return len(r.inbox) > 0 && !r.holdsCommands() || r.tracker.Pending() > 0 || settles || r.claim
+	return len(r.inbox) > 0 && !r.withholdsCommands() || r.tracker.Pending() > 0 || settles || r.claim
 }
 
-// holdsCommands reports whether the inbox waits for this socket's backend connection. From the store's queue, its
+// withholdsCommands reports whether the inbox waits for this socket's backend connection. From the store's queue, its
 // commands would go to the connection of another socket, whose client may be gone. They are unconfirmed meanwhile, so a
 // crash makes the client resend them. They are queued after all if this socket ends first, or if the other one outlasts
 // the time in which it would have been found dead.
-func (r *recorder) holdsCommands() bool {
+func (r *recorder) withholdsCommands() bool {
 	waits := !r.raw && !r.backend.Connected() && r.events.count == 0 && !r.life.Ending()
-	return waits && r.tracker.OpenElsewhere() && time.Now().Before(r.holdUntil)
+	return waits && r.tracker.OpenElsewhere() && time.Now().Before(r.withholdUntil)
 }
 
-// resumeAfterHold starts the worker when holdsCommands ends at the latest.
-func (r *recorder) resumeAfterHold() {
-	if r.holdTimer != nil {
+// resumeAfterWithholding starts the worker when withholdsCommands ends at the latest.
+func (r *recorder) resumeAfterWithholding() {
+	if r.withholdTimer != nil {
 		return
 	}
-	r.holdTimer = time.AfterFunc(time.Until(r.holdUntil), func() {
+	r.withholdTimer = time.AfterFunc(time.Until(r.withholdUntil), func() {
 		r.mon.Lock()
 		defer r.mon.Unlock()
 		r.StartRecording()
@@ -155,7 +155,7 @@ func (r *recorder) record() bool {
 	}
 	if r.stopped || !r.due() {
 		if len(r.inbox) > 0 {
-			r.resumeAfterHold()
+			r.resumeAfterWithholding()
 		}
 		return false
 	}
@@ -217,7 +217,7 @@ func (r *recorder) takeInbox() []transcript.Entry {
 			return nil
 		}
 	}
-	if r.holdsCommands() {
+	if r.withholdsCommands() {
 		return nil
 	}
 	inbox := r.inbox

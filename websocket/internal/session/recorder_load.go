@@ -82,7 +82,7 @@ func (r *recorder) Account() {
 		commands, events = 0, 0
 	} else if !r.backend.Connected() && commands > budget.FreeBytes {
 		commands -= r.outbox.Bytes() // A backend that stays away must not hold up the other sessions.
-		if r.holdsCommands() {
+		if r.withholdsCommands() {
 			commands -= sizeOf(r.inbox)
 		}
 	}

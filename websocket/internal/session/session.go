@@ -188,7 +188,7 @@ func (s *Session) shutDown() {
 	defer patience.Stop()
 	s.mon.Lock()
 	defer s.mon.Unlock()
-	s.recorder.StartRecording() // of the commands that it has held back
+	s.recorder.StartRecording() // of the commands that it has withheld
 	s.mon.Await(func() bool { return !s.backend.Busy() && s.recorder.CommandsSettled() })
 	s.backend.Close()
 	if s.raw {

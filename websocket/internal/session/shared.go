@@ -17,6 +17,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
+// storeAwayTime is more than a working store takes for a call.
+const storeAwayTime = time.Second
+
 // Shared is what the sessions of a process have in common.
 type Shared struct {
 	Store     transcript.Store

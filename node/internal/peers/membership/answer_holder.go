@@ -50,11 +50,6 @@ func (c *Cluster) toAnswerHolder(
 	if status = c.forwarder.ToOwner(w, r, call); status != 0 || referred {
 		return status, referred
 	}
-	request, resumable := answers.RequestOf(r, q, false)
 	_, isOwner := c.RouteOwner(q.Route)
-	needsOwner := !isOwner && c.needsOwner(r, q)
-	if !resumable {
-		return 0, needsOwner
-	}
-	return 0, c.cfg.Answers().Refer(request, needsOwner)
+	return 0, c.cfg.Answers().Refer(r, q, !isOwner && c.needsOwner(r, q))
 }

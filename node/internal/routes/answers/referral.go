@@ -1,6 +1,11 @@
 package answers
 
-import "time"
+import (
+	"net/http"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
 
 // maxReferrals bounds each of the two generations of referrals, to about 5 MB.
 const maxReferrals = 1 << 16
@@ -29,15 +34,21 @@ func (r *referrals) has(id string) bool {
 
 // Refer reports whether this node refers a request to its route's owner. needsOwner says whether a new request would go
 // there now. A repeat follows the first request instead, because a limit may have engaged or ended since.
-func (t *Table) Refer(q Request, needsOwner bool) bool {
+func (t *Table) Refer(r *http.Request, q *job.Request, needsOwner bool) bool {
+	id, _, _ := MarkOf(r.Header)
+	t.mu.Lock()
+	first := t.byID[id]
+	t.mu.Unlock()
+	if first != nil { // only then is the body worth hashing
+		if request, _ := RequestOf(r, q, false); request == first.request {
+			return false
+		}
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if first := t.byID[q.ID]; first != nil && first.request == q {
+	if !needsOwner && !t.referred.has(id) {
 		return false
 	}
-	if !needsOwner && !t.referred.has(q.ID) {
-		return false
-	}
-	t.referred.add(q.ID, time.Now())
+	t.referred.add(id, time.Now())
 	return true
 }
