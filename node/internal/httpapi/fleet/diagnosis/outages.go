@@ -81,6 +81,9 @@ func DescribeOutages(hosts []fleetwire.DownHost) (texts []string) {
 			work = fmt.Sprintf("webhooks (%d)", h.Webhooks)
 		}
 		outlook := "and begin to fail at " + clock(h.Until) + " UTC"
+		if h.Until-h.Since > (12 * time.Hour).Milliseconds() { // the time alone would read like the outage's start
+			outlook += " on " + time.UnixMilli(h.Until).UTC().Format(time.DateOnly)
+		}
 		if h.Paused {
 			outlook = "where it is paused"
 		}
@@ -101,7 +104,7 @@ func DescribeOutages(hosts []fleetwire.DownHost) (texts []string) {
 }
 
 var outagePattern = regexp.MustCompile(`(?s)^(A path of )?(\S+) has been down since (\S+) UTC\. ` +
-	`Its (jobs|webhooks) \((\d+)\) wait at .*?, and begin to fail at (\S+) UTC\.(?: Last error: (.*))?$`)
+	`Its (jobs|webhooks) \((\d+)\) wait at .*?, and begin to fail at (\S+) UTC(?: on [\d-]+)?\.(?: Last error: (.*))?$`)
 
 // parseOutage reads the paragraph of one node. v0.11.0 sends nothing else, and drops the DownHosts of its members.
 // The times have no date, so it assumes that the outage is less than a day old and the hold at most a day long.

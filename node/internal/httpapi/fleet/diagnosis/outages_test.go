@@ -100,3 +100,16 @@ func TestPausedJobsDoNotBeginToFail(t *testing.T) {
 		}
 	}
 }
+
+func TestEndOfALongHoldHasItsDate(t *testing.T) {
+	since := time.Date(2027, 1, 4, 9, 15, 2, 0, time.UTC)
+	until := since.Add(24 * time.Hour)
+	host := fleetwire.DownHost{Target: "https://api.test", Jobs: 1, Since: since.UnixMilli(), Until: until.UnixMilli()}
+	text := DescribeOutages([]fleetwire.DownHost{host})[0]
+	if !strings.HasSuffix(text, "begin to fail at 09:15:02 UTC on 2027-01-05.") {
+		t.Errorf("got %q", text)
+	}
+	if parsed, ok := parseOutage(text, "a", since); !ok || parsed.Until != host.Until { // v0.11.0 passes on only the text
+		t.Errorf("%q reads as %+v", text, parsed)
+	}
+}
