@@ -23,6 +23,7 @@ type intakeParts struct{ service *intake.Intake }
 type intakeWiring struct {
 	*env
 	*intakeParts
+	telemetry *telemetryParts
 	storage   *storageParts
 	transport *transportParts
 	limits    *limitParts
@@ -47,6 +48,7 @@ func (w *intakeWiring) addInboundPacing() *inbound.Meter {
 	meter := inbound.NewMeter(
 		inbound.Config{BenchmarkRPS: float64(c.BenchmarkRPS), StartPercent: float64(c.StartPercent)},
 		func() int { return w.jobs.queue.Stats().Waiting })
+	meter.HasRoom = w.telemetry.load.HasRoom
 	meter.Register(w.deps.Registry)
 	w.register(feature{
 		Name:      "inbound pacing",

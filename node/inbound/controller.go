@@ -57,6 +57,7 @@ type Readings struct {
 	Inserts   int             // jobs stored
 	Latencies []time.Duration // insert latencies, all or a sample, in any order
 	Backlog   int             // jobs that are accepted and not dispatched, now
+	HasRoom   bool            // the backlog may grow, because the node is far from its limits
 }
 
 // State is a Controller's current rate and latest measurements.
@@ -119,7 +120,7 @@ func (c *Controller) Tick(now time.Time, r Readings) State {
 	switch {
 	case slow:
 		s.LastAdjustment = c.decrease(CutLatency)
-	case growing:
+	case growing && !r.HasRoom:
 		s.LastAdjustment = c.decrease(CutBacklog)
 	default:
 		c.congested = false

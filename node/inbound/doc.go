@@ -3,7 +3,10 @@
 //
 // This package is the node's own machinery. node/README.md lists the packages to import.
 //
-// A Controller raises the rate while the node keeps up, and cuts it when insert latency rises or the backlog keeps growing. As
-// in TCP congestion control, the rate rises quickly up to a threshold set by the last congestion, and slowly above it. The
-// Controller has no clock or goroutine. A Meter feeds it the measurements of a running node once a second.
+// A Controller raises the rate while the node keeps up, and cuts it when insert latency rises. A growing
+// backlog cuts it only if the node is running out of room: holding a backlog is the node's job, and one paced target
+// must not slow the clients of all others. As in TCP congestion control, the rate rises quickly up to a threshold set
+// by the last congestion, and slowly above it.
+//
+// The Controller has no clock or goroutine. A Meter feeds it the measurements of a running node once a second.
 package inbound

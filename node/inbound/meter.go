@@ -17,6 +17,9 @@ const minAdvertised = 0.01
 // Meter measures a node's incoming jobs and computes the submission rate to advertise to each client. It is safe for concurrent
 // use, but only one goroutine at a time may call Run.
 type Meter struct {
+	// HasRoom returns Readings.HasRoom. It may be nil, and must not change once Run has started.
+	HasRoom func() bool
+
 	backlog    func() int
 	samples    samples
 	callers    *callers
@@ -66,6 +69,7 @@ func (m *Meter) tick(buf []time.Duration) []time.Duration {
 	m.callers.tick()
 	inserts, latencies := m.samples.take(buf[:0])
 	r := Readings{Inserts: inserts, Latencies: latencies, Backlog: m.backlog()}
+	r.HasRoom = m.HasRoom != nil && m.HasRoom()
 	m.publish(m.controller.Tick(time.Now(), r))
 	return latencies
 }

@@ -2,7 +2,9 @@ package jobs_test
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -183,6 +185,27 @@ func TestHealthReportsThePressure(t *testing.T) {
 		s.Node.WaitIdle()
 		pressure(0)
 	}, fixture.Takes(1000, 1), pending(100))
+}
+
+// A client obeys the advice, and submits jobs for a target that takes two a second.
+func TestInboundRateFallsOnlyBeforeTheBacklogIsFull(t *testing.T) {
+	for limit, wantCut := range map[int]bool{10_000: false, 300: true} {
+		fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+			rate := 5.0
+			for began, n := time.Now(), 0; time.Since(began) < 2*time.Minute; n++ {
+				body := fmt.Sprintf(`{"user_id":"a","idempotent_key":"%d","method":"GET","url":%q}`, n, s.Target.URL("/"))
+				status, h, _ := s.Send("POST", "/jobs", strings.NewReader(body), nil)
+				if status != 201 {
+					t.Fatalf("with a limit of %d, job %d got %d", limit, n, status)
+				}
+				rate, _ = strconv.ParseFloat(h.Get("X-Aqueduct-Rps"), 64)
+				time.Sleep(time.Duration(float64(time.Second) / min(rate, 5)))
+			}
+			if cut := rate < 160; cut != wantCut {
+				t.Errorf("with a limit of %d, the advice is %v jobs a second", limit, rate)
+			}
+		}, fixture.Takes(2, 1), pending(limit), func(c *node.Config) { c.Inbound.Enabled = true })
+	}
 }
 
 // Responses, including rejections, give each client a rate. The rates sum to no more than the node's limit.

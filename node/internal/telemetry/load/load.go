@@ -28,6 +28,14 @@ func (u Usage) percent() int {
 	return int(min(max(100*float64(u.Used)/float64(u.Limit), 0), 100))
 }
 
+// share returns the part of the limit that is used.
+func (u Usage) share() float64 {
+	if u.Limit <= 0 {
+		return 0
+	}
+	return float64(u.Used) / float64(u.Limit)
+}
+
 // Readings are the measurements behind a load report.
 type Readings struct {
 	// Memory and Store are in bytes. Backlog is that of the fullest target, in jobs.

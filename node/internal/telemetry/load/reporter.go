@@ -24,14 +24,16 @@ type Reporter struct {
 	read   func() Readings
 	latest atomic.Pointer[sample]
 
-	sampling sync.Mutex // held while a sample is taken; guards cpu
+	sampling sync.Mutex // held while a sample is taken; guards cpu and fill
 	cpu      cpuMeter
+	fill     fillMeter
 }
 
 // sample is an immutable load report.
 type sample struct {
 	expires time.Time
 	load    registry.Load
+	filling bool
 	values  [5]string // the values of the headers, formatted once for all responses
 }
 
@@ -40,6 +42,9 @@ func NewReporter(read func() Readings) *Reporter { return &Reporter{read: read} 
 
 // Load returns the current report.
 func (r *Reporter) Load() registry.Load { return r.current().load }
+
+// HasRoom reports whether the node can go on accepting jobs at its current rate for minutes.
+func (r *Reporter) HasRoom() bool { return !r.current().filling }
 
 // current returns the latest sample, after replacing an expired one. Callers do not wait for another caller's sample, except for
 // the first sample.
@@ -60,8 +65,10 @@ func (r *Reporter) current() *sample {
 
 func (r *Reporter) take() *sample {
 	start := time.Now()
-	l := estimate(r.read(), r.cpu.observe(start, cpuTime(), runtime.GOMAXPROCS(0)))
+	readings := r.read()
+	l := estimate(readings, r.cpu.observe(start, cpuTime(), runtime.GOMAXPROCS(0)))
 	s := &sample{load: l, expires: start.Add(min(max(sampleAge, sampleCostRatio*time.Since(start)), maxSampleAge))}
+	s.filling = r.fill.observe(start, readings)
 	for i, n := range [...]int{l.Fullness, l.HTTPUsers, l.HTTPCapacity, l.WSSessions, l.WSCapacity} {
 		s.values[i] = strconv.Itoa(n)
 	}
