@@ -113,5 +113,8 @@ func (s *server) readJob(ctx context.Context, request *sdk.ReadResourceRequest) 
 	if err != nil {
 		return nil, err
 	}
-	return &sdk.ReadResourceResult{Contents: []*sdk.ResourceContents{{Text: string(text)}}}, nil
+	return &sdk.ReadResourceResult{
+		Cacheable: sdk.Cacheable{CacheScope: "private"}, // a gateway may give a public resource to any user
+		Contents:  []*sdk.ResourceContents{{Text: string(text)}},
+	}, nil
 }

@@ -196,6 +196,9 @@ func TestJobIsShownWithoutSecrets(t *testing.T) {
 		if c := got.Contents[0]; c.MIMEType != "application/json" || !strings.Contains(c.Text, id) || strings.Contains(c.Text, "hush") {
 			t.Errorf("the resource is %+v", c)
 		}
+		if got.CacheScope != "private" {
+			t.Errorf("the resource's cache scope is %q", got.CacheScope)
+		}
 		for uri, code := range map[string]int64{"aquifer://jobs/" + unknownJob: -32602, "aquifer://targets/x": -32602, "aquifer://jobs/": -32602} {
 			_, err := a.ReadResource(t.Context(), &sdk.ReadResourceParams{URI: uri})
 			if e, ok := errors.AsType[*jsonrpc.Error](err); !ok || e.Code != code {
