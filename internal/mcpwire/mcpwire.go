@@ -3,6 +3,9 @@
 //
 // The Streamable HTTP transport has the session in a header. The older SSE transport announces a URL in the first event of its stream,
 // and the official servers put the session in that URL's query.
+//
+// Revision 2026-07-28 has no sessions. A server that needs the user's input returns a request state, which the client
+// echoes in a second request. By default, the SDK for Python seals it with a key that only that process has.
 package mcpwire
 
 import (
@@ -16,8 +19,14 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 )
 
-// SessionHeader names the session in the Streamable HTTP transport.
-const SessionHeader = "Mcp-Session-Id"
+// The headers of the Streamable HTTP transport.
+const (
+	SessionHeader = "Mcp-Session-Id"
+	VersionHeader = "Mcp-Protocol-Version"
+)
+
+// IsMCP reports whether the headers of a request show it to be MCP's. Those of a session's first request do not.
+func IsMCP(h http.Header) bool { return h[SessionHeader] != nil || h[VersionHeader] != nil }
 
 // IsSessionParameter reports whether a query parameter may name a session. Each official SDK spells it differently.
 func IsSessionParameter(name string) bool {

@@ -98,7 +98,7 @@ func keysOf(q *job.Request, content []byte) (keys []issuers.Key) {
 	return keys
 }
 
-// sessionOf returns the MCP session that a request names, or "".
+// sessionOf returns the MCP session that a request names, or "". A request state counts as a session of one request.
 func sessionOf(q *job.Request, content []byte) string {
 	if q.Call.Model != "" {
 		return ""
@@ -108,6 +108,9 @@ func sessionOf(q *job.Request, content []byte) string {
 	}
 	if id := mcpwire.SessionInQuery(q.URL); id != "" && mcpwire.KindOf(content) != mcpwire.Other {
 		return id
+	}
+	if version, _ := q.Header(mcpwire.VersionHeader); mcpwire.IsSessionless(version) {
+		return mcpwire.RequestState(content)
 	}
 	return ""
 }
@@ -184,11 +187,15 @@ func (l *lease) FoundID(id string) { l.found(issuers.OfID(id)) }
 // FoundContent implements modelapi.StateRecorder.
 func (l *lease) FoundContent(mark string) { l.found(issuers.OfContent(mark)) }
 
-// watchSession records the MCP session that a successful response issues.
+// watchSession records the MCP session or the request state that a successful response issues.
 func (l *lease) watchSession(resp *http.Response) {
-	if id := resp.Header.Get(mcpwire.SessionHeader); id != "" {
+	isSessionless := func(h job.Header) bool { return h.Name == mcpwire.VersionHeader && mcpwire.IsSessionless(h.Value) }
+	switch id := resp.Header.Get(mcpwire.SessionHeader); {
+	case id != "":
 		l.foundSession(id)
-	} else if strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream") {
+	case slices.ContainsFunc(l.clientHeaders, isSessionless):
+		mcpwire.WatchRequestState(resp, l.foundSession)
+	case strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream"):
 		mcpwire.WatchEndpoint(resp, l.foundSession)
 	}
 }

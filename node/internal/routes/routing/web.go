@@ -22,10 +22,7 @@ const (
 	// maxBufferedUpload is the size up to which the node keeps a plain call's body, so that it can forward and resend the call.
 	maxBufferedUpload = 1 << 20
 
-	mcpVersionHeader = "Mcp-Protocol-Version"
-	mcpListen        = "subscriptions/listen"
-	// mcpSessionless is the first version of MCP whose clients cancel a request by hanging up. Versions are dates.
-	mcpSessionless = "2026-07-28"
+	mcpListen = "subscriptions/listen"
 )
 
 // servesAnyHTTP reports whether a request has arrived at the route's own port, or the route has api: http.
@@ -37,7 +34,7 @@ func (r *Route) StreamsAbove(q *job.Request, h http.Header) int64 {
 	switch {
 	case !r.servesAnyHTTP(h), r.limitsBody, r.RestrictsUsers():
 		return 0
-	case h[mcpwire.SessionHeader] != nil: // the search for the session's server may need the body again
+	case mcpwire.IsMCP(h): // the search for its server may need the body again
 		return DefaultMaxBody
 	case !r.MayAddressModel(q):
 		return maxBufferedUpload
@@ -71,7 +68,7 @@ func (r *Route) Transfer(q *job.Request, h http.Header, body *upload.Body, decod
 		return sink.Transfer{Web: true, HangUpCancels: true}
 	}
 	opensStream := q.Method == http.MethodGet || opensMCPStream(q, h)
-	hangUpCancels := h.Get(mcpVersionHeader) >= mcpSessionless
+	hangUpCancels := mcpwire.IsSessionless(h.Get(mcpwire.VersionHeader))
 	return sink.Transfer{Web: true, MayStand: opensStream && body == nil, HangUpCancels: hangUpCancels, Upload: body}
 }
 
@@ -103,7 +100,7 @@ func isNavigation(q *job.Request) bool {
 
 // opensMCPStream reports whether a request asks for the stream on which an MCP server sends its own messages.
 func opensMCPStream(q *job.Request, h http.Header) bool {
-	isMCP := h[mcpwire.SessionHeader] != nil || h[mcpVersionHeader] != nil
+	isMCP := mcpwire.IsMCP(h)
 	if q.Method == http.MethodGet {
 		path, _, _ := strings.Cut(q.URL, "?")
 		return isMCP || strings.HasSuffix(path, "/sse") // the older transport has no header of its own

@@ -3,6 +3,8 @@ package web_test
 import (
 	"fmt"
 	"net/http"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -183,4 +185,65 @@ func TestSessionThatAServerIgnoresNeedsASlot(t *testing.T) {
 	}, func(c *node.Config) {
 		c.Routes = map[string]node.Route{"api": {URLs: "http://target.test", MaxConcurrent: 1}}
 	})
+}
+
+// askForInput makes a server respond to a first round with a request state that only it accepts.
+func askForInput(server *nodetest.Server, refusal int) {
+	var issued atomic.Int32
+	server.Answer(func(r nodetest.Request) nodetest.Reply {
+		switch body := string(r.Body); {
+		case !strings.Contains(body, "requestState"):
+			return nodetest.Text(fmt.Sprintf(`{"result": {"requestState": "%s\/%d"}}`, server.Address, issued.Add(1)))
+		case strings.Contains(body, server.Address):
+			return nodetest.Text("complete")
+		}
+		return nodetest.Status(refusal).Body(`{"error": {"code": -32602}}`)
+	})
+}
+
+func sendRound(s *fixture.Stage, params string) *fixture.ViaCall {
+	message := `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":` + params + `}`
+	return s.PostPlain("/mcp", message, "Mcp-Protocol-Version", "2026-07-28")
+}
+
+// firstRounds returns the parameters of the second rounds, in another order and with other escapes.
+func firstRounds(s *fixture.Stage, n int) (params []string) {
+	for range n {
+		body := sendRound(s, "{}").Want(s.T, 200, "").Body
+		result := strings.TrimSuffix(strings.TrimPrefix(body, `{"result": `), "}")
+		params = append(params, strings.ReplaceAll(result, `\/`, "/"))
+	}
+	slices.Sort(params)
+	return params
+}
+
+func TestSecondRoundReachesItsServerFromAnyMember(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "aquifer.yaml")
+	fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
+		for _, r.Node = range r.Nodes {
+			r.LoadYAML(path, `routes: {api: {urls: ["http://a.test", "http://b.test"], health_path: /up}}`)
+		}
+		askForInput(r.Fleet.Target("a.test"), 200) // an error in a 200 starts no search
+		askForInput(r.Fleet.Target("b.test"), 200)
+		firstRounds(r.Stage, 2)
+		time.Sleep(10 * time.Second)
+		for i, params := range firstRounds(r.Stage, 12) {
+			r.Node = r.Nodes[i%3]
+			sendRound(r.Stage, params).Want(t, 200, "complete")
+		}
+	}, func(c *node.Config) { c.ConfigPath = path })
+}
+
+func TestSecondRoundFindsItsServerAfterARestart(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		askForInput(s.Fleet.Target("a.test"), 400)
+		askForInput(s.Fleet.Target("b.test"), 400)
+		rounds := firstRounds(s, 6)
+		s.Node.Stop()
+		s.Node.Start()
+		for _, params := range rounds {
+			sendRound(s, params).Want(t, 200, "complete")
+		}
+		sendRound(s, `{"requestState": "invented"}`).Want(t, 400, "-32602")
+	}, fixture.RouteWithTwoURLs(2))
 }
