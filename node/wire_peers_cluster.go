@@ -211,13 +211,15 @@ func (w *peerWiring) ownedTarget(route *routing.Route) string {
 	return ""
 }
 
-// plainBasis returns what limits the web requests of a route at this node. route is nil if a reload has removed it.
+// plainBasis returns what limits the plain calls of a route at this node. route is nil if a reload has removed it.
 func (w *peerWiring) plainBasis(route *routing.Route) congestion.Basis {
 	if route == nil {
 		return congestion.OtherLimit
 	}
 	switch target := route.Target(); {
 	case route.HasKeys, route.HasRegions() && w.regions != nil, len(route.Users) > 0, !w.limits.policy.Unlimited(job.Lane{Target: target}.Host()):
+		return congestion.OtherLimit
+	case w.via.Load().IsThrottled(route):
 		return congestion.OtherLimit
 	case route.Pool != "":
 		return w.pool.registry.Basis(route.Pool)

@@ -115,7 +115,7 @@ type Config struct {
 	// ViaSlot is ViaOwner for the stand-in of an upload. Unless it returns a status, the caller sends the upload and then calls release.
 	// It may be nil, and requires SendsItself.
 	ViaSlot func(w http.ResponseWriter, r *http.Request, q *job.Request, maxWait time.Duration) (release func(), status int)
-	// SendsItself reports whether a web request needs no owner. It may be nil.
+	// SendsItself reports whether a plain call without an idempotency key needs no owner. It may be nil.
 	SendsItself func(r *http.Request, q *job.Request) bool
 	// ViaHolder is ViaOwner for a repeated request, which goes to the member that has its job. Without an idempotency key, it
 	// tries the members that are draining. It may be nil.

@@ -63,6 +63,40 @@ func (v viaState) firstStep() viaStep {
 	}
 }
 
+// runVia runs a call here if it needs no owner, and otherwise where placeVia does.
+func (h *handler) runVia(
+	w http.ResponseWriter, r *http.Request, route *routing.Route, s intake.Submission, transfer sink.Transfer,
+) (got routes.Result, forwarded int, err error) {
+	transfer.InPlaceOfOwner = h.runsWhereItArrives(r, route, s.Request)
+	unsent := keepUnsent(s.Request)
+	got, forwarded, err = h.placeVia(w, r, route, s, transfer)
+	if got.Yields {
+		transfer.InPlaceOfOwner = false
+		unsent.restore(s.Request)
+		got.Move(func() int {
+			got, forwarded, err = h.placeVia(w, r, route, s, transfer)
+			return forwarded
+		})
+	}
+	return got, forwarded, err
+}
+
+// unsentRequest is a request as it was before a node ran it. It lacks the body, which may wait on disk meanwhile.
+type unsentRequest job.Request
+
+func keepUnsent(q *job.Request) unsentRequest {
+	u := unsentRequest(*q)
+	u.Body = nil
+	return u
+}
+
+// restore resets a request that is Movable, and so has its body.
+func (u *unsentRequest) restore(q *job.Request) {
+	u.Body = q.Body
+	*q = job.Request(*u)
+	routing.Attach(q) // the discarded job may still hold its payload under the old key
+}
+
 // placeVia runs a call on the right node: its owner, the node that has the job that it repeats, or the next owner if this node
 // starts to drain meanwhile. forwarded is the status that the client has got from another node, or else 0.
 func (h *handler) placeVia(
@@ -86,7 +120,9 @@ func (h *handler) placeVia(
 	case orphanGone: // Draining is the rejection after which the sender goes on to the owner
 		return got, 0, fault.New(fault.Draining, "the node does not have the call")
 	case toOwner:
-		forwarded = h.ViaOwner(w, r, s.Request, route.MaxWait)
+		if !transfer.InPlaceOfOwner {
+			forwarded = h.ViaOwner(w, r, s.Request, route.MaxWait)
+		}
 	case toHolder:
 		forwarded = h.forwardVia(w, r, route, s.Request, resumes)
 	}
@@ -97,6 +133,8 @@ func (h *handler) placeVia(
 		}
 		got, err = h.Via.Do(ctx, route, client, s)
 		switch {
+		case got.Yields:
+			return got, 0, err
 		case got.Movable:
 			return got, got.Move(func() int { return h.forwardVia(w, r, route, s.Request, resumes) }), err
 		case errors.Is(err, routes.ErrElsewhere) && h.ViaHolder != nil:
@@ -106,6 +144,17 @@ func (h *handler) placeVia(
 		}
 	}
 	return got, forwarded, nil
+}
+
+// runsWhereItArrives reports whether a call needs no owner. A model's call always does, and so does one that a repeat
+// may look for.
+func (h *handler) runsWhereItArrives(r *http.Request, route *routing.Route, q *job.Request) bool {
+	if h.SendsItself == nil || !q.Attached || route.ResumeFor > 0 {
+		return false
+	}
+	isReadable := r.Header["Content-Encoding"] == nil
+	isPlain := !route.MayAddressModel(q) || isReadable && route.IsPlain(q, q.Body)
+	return isPlain && h.SendsItself(r, q)
 }
 
 // awaitTry waits until a call may look for its job again. It returns false after the last try, or if ctx ends.

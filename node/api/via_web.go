@@ -20,16 +20,28 @@ func (h *handler) serveWeb(w http.ResponseWriter, r *http.Request, route *routin
 	if t.Upload != nil {
 		return h.serveUpload(w, r, route, q, t)
 	}
-	sendsItself := h.SendsItself != nil && h.SendsItself(r, q)
-	if h.ViaOwner != nil && !sendsItself {
+	t.InPlaceOfOwner = h.SendsItself != nil && h.SendsItself(r, q)
+	return h.placeWeb(w, r, route, q, t)
+}
+
+// placeWeb is serveWeb for a request that is no upload.
+func (h *handler) placeWeb(
+	w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request, t sink.Transfer,
+) int {
+	if h.ViaOwner != nil && !t.InPlaceOfOwner {
 		if status := h.forwardWeb(w, r, route, q, t); status != 0 {
 			return status
 		}
 	}
+	unsent := keepUnsent(q)
 	got, status, err := h.runWeb(w, r, route, q, t)
 	switch {
 	case err == nil:
 		return status
+	case got.Yields:
+		t.InPlaceOfOwner = false
+		unsent.restore(q)
+		return got.Move(func() int { return h.placeWeb(w, r, route, q, t) })
 	case !fault.Is(err, fault.Draining):
 		setJobID(w.Header(), got.ID)
 		return h.viaError(w, r, err)

@@ -81,10 +81,15 @@ func (b *Budget) PlainLimit() *congestion.Plain {
 // PlainBasis returns what the node has learned about the limits of the target's plain calls.
 func (b *Budget) PlainBasis(now time.Time) congestion.Basis {
 	hinted := b.learned.concurrency.value > 0 || b.Rate() < b.settings.RPS
-	if hinted || b.reportsQuota || b.PlainLimit() == nil {
+	switch {
+	case hinted, b.reportsQuota:
 		return congestion.OtherLimit
+	case b.PlainLimit() != nil:
+		return b.adaptive.Plain.Basis(now)
+	case b.hasResponded:
+		return congestion.PingsAlone
 	}
-	return b.adaptive.Plain.Basis(now)
+	return congestion.Untried
 }
 
 // limitsOnlyPlain reports whether plain calls are in flight under Settings.AdaptivePlain.

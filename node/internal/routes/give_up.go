@@ -13,10 +13,11 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// A call gives up only between attempts, and for one of nine reasons:
+// A call gives up only between attempts, and for one of ten reasons:
 //
 //   - The node is draining (check).
 //   - Only other nodes can connect to the target (isCutOff).
+//   - The call runs here in place of its owner, and the target has begun to reject calls (yields).
 //   - The user has reached tokens_per_day (check).
 //   - The call cannot start by startBy, which is the route's max_wait or what the client's timeout leaves. hold_while_down extends
 //     max_wait.
@@ -96,10 +97,14 @@ func (w *waiter) check(
 	default:
 		left := w.allowedWait(&o, now)
 		wait := max(estimate(left), o.retryAt.Sub(now))
-		if wait < left && !w.stalled(&o) && !o.hopeless() {
+		switch {
+		case wait >= left, w.stalled(&o), o.hopeless():
+			resp, err = w.giveUp(&o, wait, now)
+		case w.yields(&o, now):
+			err = errYields
+		default:
 			return nil, min(pollInterval, left), nil
 		}
-		resp, err = w.giveUp(&o, wait, now)
 	}
 	w.gaveUp = w.relay == nil || w.relay.Reject(o.State, func() { w.service.cancel(ctx, w.id, job.ReasonNotExecuted) })
 	if !w.gaveUp { // an attempt has begun meanwhile

@@ -45,10 +45,25 @@ func (w *waiter) mayResubmit() bool {
 	return !w.registered() && time.Since(w.arrived) < resubmitTime
 }
 
+// errYields ends the wait of a call that is to move to its owner. A client gets it only if the move fails.
+var errYields error = &fault.Error{
+	Kind: fault.Unavailable, RetryAfter: time.Second, Detail: "the node cannot pass the call on to its owner",
+}
+
+// yields reports whether a call must move to its owner. Each node that kept its calls would probe the target on its
+// own, and take the others' successes for a limit that has fallen. A rejected call stays until its retry is nearly due.
+func (w *waiter) yields(o *outlook, now time.Time) bool {
+	mayYield := w.client.Transfer.InPlaceOfOwner && !w.call.AtPort
+	return mayYield && o.retryAt.Sub(now) <= 2*pollInterval && w.service.IsThrottled(w.route)
+}
+
 // prepareMove reports whether a call that has ended with err can go to another node. It then reads a spilled body back into q, as
 // soon as the memory budget allows.
 func (w *waiter) prepareMove(ctx context.Context, q *job.Request, err error) bool {
 	moves := w.client.MayMove && fault.Is(err, fault.Draining)
+	if errors.Is(err, errYields) {
+		moves = ctxtime.Sleep(ctx, time.Until(w.outlook().retryAt))
+	}
 	if !moves || w.spilled == nil {
 		return moves
 	}

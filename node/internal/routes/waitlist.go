@@ -1,6 +1,7 @@
 package routes
 
 import (
+	"cmp"
 	"container/list"
 	"maps"
 	"sync"
@@ -17,6 +18,8 @@ const (
 	historyTTL, crowdedHistoryTTL = 5 * time.Minute, 5 * time.Second
 	// minPruneHistories is the number of histories below which expired ones are kept.
 	minPruneHistories = 64
+	// throttledMemory spans several windows of a limit that the target states only by rejecting calls.
+	throttledMemory = 10 * time.Minute
 )
 
 // waitlist holds the calls that wait for one URL or pool. The zero value is ready for use.
@@ -27,6 +30,16 @@ type waitlist struct {
 	orphans   map[routing.Fingerprint][]*waiter // oldest first
 	unclaimed map[job.Lane]int                  // the number of orphans that were suspended while they waited
 	sessions  issuers.Table                     // the MCP sessions that are known to exist
+	// throttledAt is when the target last signalled overload to a call, or until when it asked the call to wait.
+	throttledAt time.Time
+}
+
+// IsThrottled reports whether a route's target has lately rejected one of this node's calls for overload.
+func (s *Service) IsThrottled(route *routing.Route) bool {
+	l := s.waitlists.of(cmp.Or(route.URL, route.Pool))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return !l.throttledAt.IsZero() && time.Since(l.throttledAt) < throttledMemory
 }
 
 // history holds the waiting calls with one API key and model, and how long the recent ones took.

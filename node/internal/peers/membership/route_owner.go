@@ -27,22 +27,32 @@ func (c *Cluster) routeKey(route string) string {
 	return ""
 }
 
-// SendsItself reports whether this node sends a client's plain call to the backend, in place of the route's owner.
+// SendsItself reports whether this node sends a client's plain call to the backend, in place of its owner. No repeat
+// may be able to name the call.
 func (c *Cluster) SendsItself(r *http.Request, q *job.Request) bool {
-	if !cluster.Forwarded(r.Context()) && c.servesSitesAlone() {
+	if q.Web && !cluster.Forwarded(r.Context()) && c.servesSitesAlone() {
 		return true
 	}
-	if answers.IsChat(r.Header) || c.cfg.Draining() || cluster.Forwarded(r.Context()) {
+	if answers.IsChat(r.Header) || c.cfg.Draining() || cluster.Forwarded(r.Context()) || c.needsOwner(r, q) {
 		return false
 	}
-	return !c.cfg.Reach.Declines(r.Context(), q) && !c.needsOwner(r, q)
+	if q.Web {
+		return !c.cfg.Reach.Declines(r.Context(), q)
+	}
+	return !c.cfg.Full() && !c.cfg.PassesOn(r.Context(), q)
 }
 
-// needsOwner reports whether only the route's owner may send a plain call: to schedule it, or to keep an MCP session at
-// its backend.
+// needsOwner reports whether only its owner may send a plain call: to schedule it, or to keep a client at the backend
+// that has its state.
 func (c *Cluster) needsOwner(r *http.Request, q *job.Request) bool {
-	inSession := r.Header[mcpwire.SessionHeader] != nil || mcpwire.SessionInQuery(q.URL) != ""
-	if inSession || mayStartSession(r, q.Body) && (q.PoolID != "" || c.hasServerAtEachMember(q)) {
+	switch {
+	case r.Header[mcpwire.SessionHeader] != nil, mcpwire.SessionInQuery(q.URL) != "":
+		return true
+	case mcpwire.IsMCP(r.Header), mayStartSession(r, q.Body):
+		if q.PoolID != "" || c.hasServerAtEachMember(q) {
+			return true
+		}
+	case !q.Web && c.hasServerAtEachMember(q): // only a site's servers are expected to share their state
 		return true
 	}
 	return !c.cfg.RouteOwners.PingsAlone(q.Route, c.cfg.PlainBasis(q.Route))

@@ -20,6 +20,8 @@ type Transfer struct {
 	MayStand bool
 	// HangUpCancels marks a call whose protocol tells the backend to stop when the connection closes.
 	HangUpCancels bool
+	// InPlaceOfOwner marks a call that a cluster's member runs where it has arrived, because nothing limits it.
+	InPlaceOfOwner bool
 	// Upload, if not nil, is the request's body.
 	Upload *upload.Body
 	// Sends is nil unless the call is a web request.
