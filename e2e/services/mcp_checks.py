@@ -41,6 +41,10 @@ CASES = [
     Case("sessions on two servers without a limit", "sessions", 2, {"api": "http"}, settled=True),
     Case("the older SSE transport on two servers without a limit", "sse", 2, {"api": "http"}, settled=True),
 ]
+TWO_ROUNDS = [
+    Case("a tool that asks the user, without a session", "stateless", 2, {"max_concurrent": 2}),
+    Case("a tool that asks the user, without a session or a limit", "stateless", 2, {"api": "http"}, settled=True),
+]
 
 
 async def await_no_owner(arm: Arm) -> None:
@@ -75,3 +79,7 @@ async def run(arm: Arm) -> None:
         for way in arm, arm.under_via():
             for sdk, clients in ("Python", mcp_client.run), ("TypeScript", typescript):
                 await way.check(f"MCP in {sdk}: {case.name}", f"{CLIENTS} clients", play(way, case, clients))
+    for case in TWO_ROUNDS:
+        for way in arm, arm.under_via():
+            played = play(way, case, mcp_client.run_two_rounds)
+            await way.check(f"MCP in Python: {case.name}", f"{CLIENTS} clients", played)

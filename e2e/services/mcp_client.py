@@ -5,7 +5,7 @@ import contextlib
 from dataclasses import dataclass
 
 import httpx2
-from mcp import Client, types
+from mcp import Client, MCPError, types
 from mcp.client.auth.extensions.client_credentials import ClientCredentialsOAuthProvider
 from mcp.client.sse import sse_client
 from mcp.client.streamable_http import streamable_http_client
@@ -72,3 +72,19 @@ async def run(url: str, mode: Mode, clients: int) -> int:
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(converse(url, mode, f"client {i}", everyone)) for i in range(clients)]
     return sum(task.result() for task in tasks)
+
+
+async def confirm(url: str, text: str) -> bool:
+    async with httpx2.AsyncClient(timeout=None, verify=False) as http:  # plain HTTP
+        transport = streamable_http_client(f"{url}/mcp", http_client=http)
+        async with Client(transport, elicitation_callback=answer) as client:
+            try:
+                result = await client.call_tool("confirm", {"text": text})
+            except MCPError:
+                return False
+    return result.content == [types.TextContent(text=text)]
+
+
+async def run_two_rounds(url: str, mode: Mode, clients: int) -> int:
+    """Returns how many clients completed a call whose tool asks the user."""
+    return sum(await asyncio.gather(*(confirm(url, f"client {i}") for i in range(clients))))

@@ -5,12 +5,12 @@ import base64
 import contextlib
 import socket
 from collections.abc import AsyncIterator
-from typing import Literal
+from typing import Annotated, Literal
 
 import uvicorn
 from mcp.server.auth.provider import AccessToken
 from mcp.server.auth.settings import AuthSettings
-from mcp.server.mcpserver import Context, MCPServer
+from mcp.server.mcpserver import Context, Elicit, MCPServer, Resolve
 from mcp.server.subscriptions import SubscriptionBus
 from pydantic import BaseModel
 from sse_starlette.sse import AppStatus
@@ -53,6 +53,10 @@ class Issuer:
         return AccessToken(token=token, client_id="agent", scopes=[], resource=f"{self.url}/mcp")
 
 
+def ask(text: str) -> Elicit[Answer]:
+    return Elicit(text, Answer)
+
+
 def protected_server(arm: Arm) -> MCPServer:
     issuer = Issuer(arm.url)
     settings = {"issuer_url": arm.url, "resource_server_url": f"{arm.url}/mcp", "validate_token_resource": True}
@@ -80,6 +84,12 @@ async def serve(arm: Arm, mode: Mode, port: int, bus: SubscriptionBus) -> AsyncI
             return text
         answer = await ctx.elicit(text, Answer)
         return answer.data.text if answer.action == "accept" else answer.action
+
+    @server.tool()
+    async def confirm(text: str, answer: Annotated[Answer, Resolve(ask)]) -> str:
+        """Asks the user. Without a session, that takes a second request, whose state only this server can open."""
+        echoed.append(text)
+        return answer.text
 
     app = server.sse_app() if mode == "sse" else server.streamable_http_app(stateless_http=mode == "stateless")
     root_path = arm.prefix if mode == "sse" else ""  # the older transport names its endpoint in an event
