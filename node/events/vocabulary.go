@@ -38,7 +38,7 @@ type (
 	RetryingData struct {
 		Attempt        int    `json:"attempt"` // attempts failed so far
 		JobID          string `json:"job_id"`
-		MaxRetries     int    `json:"max_retries"` // -1: until success
+		MaxRetries     int    `json:"max_retries"` // -1: until the deadline
 		Reason         string `json:"reason"`
 		ResponseStatus int    `json:"response_status"` // 0 if there was no response
 		RetryAt        int64  `json:"retry_at"`        // Unix ms

@@ -55,7 +55,7 @@ func jobFields() map[string]schema {
 		"body_base64":         text("A binary request body in standard base64, instead of body."),
 		"webhook_url":         text("A URL to which the result is posted unless aquifer_wait_job has returned the result."),
 		"webhook_max_retries": integer("Retries of the webhook: 0 to 100, or -1 to retry for 24 hours. The default is 10."),
-		"max_retries":         integer("Retries after a failed attempt: 0 to 100, or -1 to retry until success. The default is 4."),
+		"max_retries":         integer("Retries after a failed attempt: 0 to 100, or -1 to retry until the job's deadline. The default is 4."),
 		"timeout_ms":          integer("The timeout of one attempt in milliseconds."),
 		"execute_before":      integer("A deadline in Unix milliseconds, after which the request is not sent."),
 		"execute_after":       integer("A time in Unix milliseconds, before which the request is not sent."),

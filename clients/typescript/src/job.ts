@@ -20,7 +20,7 @@ export interface Submission {
   webhook_url?: string;
   /** Sent with each delivery of the webhook. */
   webhook_headers?: Record<string, string | number | boolean>;
-  /** 0 to 100, or -1 to retry until success. */
+  /** 0 to 100, or -1 to retry until the job's deadline. */
   max_retries?: number;
   /** 0 to 100, or -1 to retry for 24 hours. */
   webhook_max_retries?: number;
