@@ -3,6 +3,42 @@
 // The node that has the visitor's connection decides who the visitor is, and turns the request into a handshake at PeerPath. Package
 // websocket serves that like one at /websocket, and may bridge it to another node. The Site in the request's context replaces
 // everything that a client of /websocket chooses for itself: the stored session ID and the backend.
+//
+// # The login page
+//
+// The response of login_path decides who opens, joins or resumes a named session:
+//
+//   - After a 200 with a string or a number in the field, that exact text is the user.
+//   - After a redirect, a rejection such as 401, or a 200 whose field is missing, empty, null, false or 0, the visitor
+//     is a guest.
+//   - After a 404, 405 or 406, a body over 1 MiB or without JSON, or another type in the field, a new socket closes,
+//     and one that is resuming tries again.
+//   - After a 408, 429 or 5xx, or no response within 30 s, the client tries again.
+//
+// When a socket joins, the cookies that opened the backend's connection are checked too. If they have expired, or that
+// check fails three times in a row, the connection closes.
+//
+// A user token, user_header and login_cookie also cover unnamed sockets: one closes at its next reconnect if that value
+// has changed. With login_path, a named session belongs to that login together with the first two, and ignores
+// login_cookie.
+//
+// # Shares
+//
+// One visitor may use at most 80 % of the sockets and held connections that other visitors leave free. If one visitor's
+// transcripts exceed a quarter of the space for transcripts, that visitor's oldest are deleted.
+//
+// # When a page's socket gets 1006
+//
+//   - The node with the backend's connection crashes: within about 5 s after the page reaches a node again. A firewall
+//     that rejects connections to that node looks like a crash. A page that reaches no node gives up after ten minutes.
+//   - That node stops responding: after 30 s, or 5 s with Valkey.
+//   - The store fails or is full: the node relays without recording within 5 s. A named session's socket closes when
+//     the store works again, because its history has a gap.
+//   - Valkey fails after the socket has resumed once: an unnamed socket pauses, and closes after about 50 s. A named
+//     one closes after about 10 s.
+//
+// Without Valkey, a page that was away misses the recorded messages of a node that has ended, unless the node is back
+// within 3 s.
 package sitesession
 
 import (

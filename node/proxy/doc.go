@@ -9,4 +9,14 @@
 //
 // The webhook of a relayed result becomes pending when the result is recorded, but is held back while the client reads. If
 // the client receives the whole response, the webhook is not sent. If the client disconnects first, it is.
+//
+// A broken response can be retried only while the client has received none of it, so forwarding starts as late as is
+// practical:
+//
+//   - With a Content-Length of up to 64 KiB: when the body is complete, or when the direct attempt's timeout ends.
+//   - With a larger Content-Length: at once.
+//   - For a success without Content-Length: after 10 ms.
+//   - For a model's stream: at the model's first output.
+//
+// A client that takes more than 10 s to read 64 KiB is disconnected.
 package proxy

@@ -1,7 +1,9 @@
-// Package intercept is the HTTP proxy of aquifer run --intercept. See docs/guides/intercept.md.
+// Package intercept is the HTTP proxy of aquifer run --intercept. See docs/guides/run.md.
 //
 // Prepare runs in aquifer run. It creates a CA and the command's environment. The Proxy runs in the node, on the command's listener.
 // It decrypts the connections to model APIs and hands their calls to the session. All other traffic passes through unchanged.
+//
+// The proxy requires a password. On Linux, it also admits the user's own processes without one.
 package intercept
 
 import (

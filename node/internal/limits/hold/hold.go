@@ -1,6 +1,54 @@
 // Package hold implements hold_while_down: how long work waits for a target that is down, and at which rate it is sent during
 // and after the outage. An Outage holds queued jobs and webhooks. A State slows a whole target that accepts no connections, so that
 // waiting clients are held too. The package has no clock, lock or goroutine.
+//
+// # What is an outage
+//
+// One job that gets a 500 is probably a bad job, but ten different ones in a row probably mean a broken host. An Outage
+// therefore looks at the kind of failure, and at how many jobs meet it:
+//
+//   - The node could not connect (DNS, TCP or TLS). One failure is an outage, and uses no retry.
+//   - A proxy had no server behind it: 503, Cloudflare's 521, 522, 523, 525, 526 or 530, or a 502 or a closed
+//     connection within 6 s. Three different jobs in a row are an outage. The failure uses no retry.
+//   - A proxy stopped waiting, or the server asked for a retry: 504, 524, a later 502 or closed connection, or another
+//     temporary failure with Retry-After. Three different jobs in a row are an outage, or ten calls of a route. The
+//     failure uses a retry.
+//   - The server failed the request: 500, 520 or a timeout. Ten different jobs in a row are an outage. The failure uses
+//     a retry.
+//
+// Any other response shows that the host is up. An error such as a 400 does so only for a job that has met the outage,
+// or after a failure to connect, because a server may reject an invalid request before it needs what is down. A
+// response that require_2xx rejects neither starts nor ends a hold.
+//
+// Each URL path is judged too. Paths that differ only in an ID, such as /orders/17 and /orders/18, count as one. In a
+// cluster, each node judges by its own jobs.
+//
+// # Which work is held
+//
+// Work is held only if it has at least the default retries, and its host is named in the YAML file or has responded to
+// any node (package knownhosts). Each failure of other work uses a retry. Held work pays for an otherwise free failure
+// in three cases:
+//
+//   - It keeps failing while other jobs succeed at the same path, so it is at fault.
+//   - It sets its own number of retries, which then caps the attempts that connect.
+//   - The response is throttled, as a 503 with Retry-After is, and so has its own rules for retries. It still counts
+//     toward an outage.
+//
+// A new job is tried once before it is held, because the earlier jobs may have been at fault. Only after ten jobs in a
+// row could not connect are new ones held untried. One or two jobs that reach only a proxy prove no outage, and are
+// held for ten minutes. A job leaves the hold 20 s before its deadline, to use its remaining retries. The time of a
+// hold keeps running through a restart.
+//
+// # Trials
+//
+// One trial runs at a time. If many jobs wait and trials use no retry, they are at most 15 s apart. If only a few wait
+// and a proxy responds with errors, each job's next trial follows its backoff.
+//
+// Trials that use a retry are spread over the hold, at most five minutes apart, and skip jobs that have only one retry
+// left. If all held jobs are down to their last, one of them is sent every five minutes, and may fail.
+//
+// Bad jobs that are the only ones for their path look like an outage. Three that always get 504 fail after 20 to 30
+// minutes, and ten that get 500 after 40 to 60.
 package hold
 
 import "time"

@@ -3,6 +3,18 @@
 // Each node stores the latest pause or resume of each backend, and the later one wins when two nodes exchange theirs. A node exchanges
 // them with all its peers when it starts, after a change, and each second while it has a paused backend. A node that has missed a
 // pause thus gets it from the others, and one that has missed a resume finds it in their responses.
+//
+// # Nodes that do not confirm
+//
+// A stopped node that cannot reach any peer when it starts runs its jobs without the change. A node whose port refuses
+// connections therefore makes a command fail, except in these cases:
+//
+//   - It has shut down with no jobs, has left the member list, and has been gone for 30 s or was replaced, by a member
+//     that started up to a minute earlier or since. If it returns while all that have the change are down, its new jobs
+//     run without it.
+//   - An operator has taken it over or forgotten it, or its peers have taken it over.
+//   - It has crashed while it was idle, and was replaced: it has left the member list, and another member has started
+//     since. A job that it accepted in the second after its last report goes unnoticed.
 package pauses
 
 import (

@@ -6,6 +6,22 @@
 //  3. A backend that loses is ejected, and gets only trials until several in a row are good.
 //
 // The package has no clock, goroutine or lock.
+//
+// # Rules
+//
+// A comparison needs about 20 requests. One broken page, one crawler's errors and a slowdown of all backends mark no
+// backend.
+//
+// A backend is failing if it gives most users a 5xx other than 503 where a peer succeeds. It then gets only trials, as
+// long as another backend is up. A trial is one visitor's request about every 3 s, and eight good ones in a row bring
+// the traffic back.
+//
+// A backend is slow if it takes over six times as long as a peer, and at least 50 ms longer. It keeps half of its
+// share, plus the requests for which the others have no room, because the quick one may be the broken one, as when it
+// serves a welcome page for every URL. If its responses take over 2 s, it gets only trials.
+//
+// A standby gets 10 to 25 requests for a comparison, and takes over if it does better. If it was no faster then, and
+// recovers later while the usual backends stay slow, nothing notices that, and the traffic stays where it is.
 package outlier
 
 import (

@@ -3,6 +3,44 @@
 // The script at /.aquifer/replay.js marks a request with an ID. The node that sends the request to the backend then separates it from the
 // client's connection: a cancellation ends it, but a hang-up only starts a timer. An answer needs no job and no transcript, and ends with
 // its node. docs/reference/answer-protocol.md describes what the script sends.
+//
+// # What is kept
+//
+// A response is kept if it is a stream, if it took over 2 s, or if its connection has failed. An answer may have 32
+// MiB. An uncompressed stream of events may be longer, and its last 16 MiB are then kept. Of an EventSource, the last
+// five to ten minutes are kept. On a full disk, an answer above 64 KiB is not kept.
+//
+// All answers may take half of AQUIFER_SPOOL_MAX_BYTES, and their number is limited to one for each 256 KiB of the
+// node's memory limit. One visitor gets a quarter of both.
+//
+// At shutdown, a cluster's member waits a minute for a page that is away, and a lone node 5 s. An EventSource ends
+// after 10 s.
+//
+// # What the script marks
+//
+// On the paths that it covers, the script marks each POST, each EventSource, and each GET that accepts events or JSON
+// lines. It leaves out a request that begins offline, unless it has a replayName. It also leaves out one to a URL from
+// which the page has fetched a cacheable response, because a POST must remove that copy from the browser's cache. A
+// marked POST does not remove a copy that an earlier page has left.
+//
+// A tag without data-paths also covers the requests that save a form. The script cannot tell those from a chat's,
+// unless the chat asks for a stream in Accept or has a replayName. It treats every other POST more cautiously:
+//
+//   - After one second without a response, the script asks whether the backend has the whole request. If a node
+//     confirms that, the request survives a lost network like any chat. Otherwise the page gets its network error
+//     within 15 s of the connection's failure, and the script cancels the request when the network returns.
+//   - Chromium repeats a request by itself if its connection breaks before the response begins. A cluster recognizes a
+//     chat's repeat at any member. A repeat of these other requests runs twice if it reaches another member, as it
+//     would without the node.
+//
+// # Lost connections
+//
+// The script opens another connection after 10 s of silence. Over HTTP/2, the browser must first give up the dead one,
+// which takes about 20 s in Chromium and a minute in Firefox. Over HTTP/1.1, a browser has six connections to a site,
+// so a resume or a cancellation waits for a free one, and tries each dead one for 5 s.
+//
+// If the node that has the answer dies, the page gets its error within about 30 s, or after five minutes if not even
+// the front door responds.
 package answers
 
 import (

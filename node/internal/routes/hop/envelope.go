@@ -9,6 +9,13 @@
 //
 // Each node reports the Load of its routes in its responses to probes and hops. A node of an older release reports none, and so gets
 // no hop.
+//
+// A region keeps some capacity for its own users, so one that is itself overloaded takes no spilled calls. It never
+// passes a call on.
+//
+// A 503 that is not throttled may have run. The first region then tries elsewhere only if the 503 came within a second
+// and a repeat is harmless. A GET and a HEAD are harmless, and so is a completion or embedding that uses no stored
+// files or conversations. Calls to /responses and /messages are not, because they can run tools.
 package hop
 
 import (
