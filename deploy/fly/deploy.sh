@@ -80,6 +80,25 @@ stored=$(fly secrets list --app "$app")
 addresses=$(fly ips list --app "$app")
 existing=$(fly machine list --app "$app" --json)
 
+# machines_in prints the ID, region and host status of each Machine in a JSON list. It leaves out those that are being destroyed,
+# which on a dead host lasts until the host returns.
+machines_in() {
+	{ grep -oE '"(id|state|region|host_status)": *"[^"]*"|"([^"\\]|\\.)*"|[{}]' <<<"$1" || true; } | awk -F'"' '
+		$0 == "{" && !depth++ { split("", m) }
+		depth == 1 && NF == 5 { m[$2] = $4 }
+		$0 == "}" && !--depth && m["state"] !~ /^destroy/ { print m["id"], m["region"], m["host_status"] }'
+}
+
+# The volume must go too, or fly scale count could give it to the replacement.
+while read -r id region host; do
+	[[ ${host:-ok} == ok ]] || fail "the host of Machine $id in $region is $host, so flyctl would refuse to deploy. Nothing was changed.
+With replication, other nodes take over the Machine's jobs. Without it, they wait on its volume, and are lost if you destroy that.
+Wait for the host, or run these commands and then this script, which adds a Machine with a new volume:
+  fly volumes list --app $app    # note the volume that is attached to $id
+  fly machine destroy --force $id --app $app
+  fly volumes destroy VOLUME_ID --app $app"
+done < <(machines_in "$existing")
+
 # has_secret reports whether the app has or is about to get a secret whose name matches a pattern.
 has_secret() {
 	grep -qwE "$1" <<<"$stored" || grep -qE "^[[:blank:]]*$1[[:blank:]]*=[[:blank:]]*[^[:space:]]" <<<"$staged"
@@ -206,7 +225,7 @@ deploy
 # fly scale count gives each new Machine a volume. It would also destroy surplus Machines, so it runs only to add some.
 existing=$(fly machine list --app "$app" --json)
 for region in "${regions[@]}"; do
-	count=$(grep -oE "\"region\": *\"$region\"" <<<"$existing" | wc -l || true)
+	count=$(machines_in "$existing" | grep -c " $region " || true)
 	if ((count < machines)); then
 		fly scale count "$machines" --app "$app" --region "$region" --yes
 	fi
