@@ -19,7 +19,7 @@ x-node: &node
 x-settings: &settings
   CONFIG_PATH: /etc/aquifer/canalis/targets.yaml
   AQUIFER_REGISTRY_URL: http://canalis:8080/register
-  AQUIFER_INBOUND_RPS_ENABLED: "true" # advertises the rate at which Canalis may send its backlog
+  AQUIFER_INBOUND_RPS_ENABLED: "true" # advertises a rate for a user's backlog, which Canalis otherwise sends at 100 jobs a second
   # The nodes form no cluster, which would override Canalis' placement. They share idempotency keys, results and WebSocket
   # transcripts, so that Canalis can move a user.
   AQUIFER_VALKEY_URL: valkey://valkey:6379
