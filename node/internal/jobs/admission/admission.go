@@ -34,6 +34,8 @@ const heldShareDivisor = 4
 // count as the work of other tenants.
 //
 // The webhooks that wait for a receiver that is down count only against the jobs for such a receiver.
+// Once they take a quarter of the store, such jobs are rejected for the users who have more than an equal share of that
+// quarter. Accepted jobs still finish, so their webhooks can exceed it.
 func (c *Controller) AdmitUser(r *job.Request) error {
 	if c.MaxPendingWebhooks <= 0 || r.WebhookURL == "" {
 		return nil

@@ -3,6 +3,18 @@
 //
 // Before recovery, the node therefore moves all unfinished work out of the job store and into key-value pairs. No queue, deadline,
 // lookup, order key, handoff or copy can see it there. The node later adopts the held work as it would a handoff, or drops it.
+//
+// The first of these cases that applies decides. With replication, the node first waits up to 3 s for another
+// heartbeat of the former node.
+//
+//  1. Neither node is in a cluster, and replication is off. The jobs run at once, so that a single container may
+//     change its host name, which is its default ID.
+//  2. The former node responds, or sends another heartbeat. The jobs stay held until an operator adopts or drops them.
+//  3. With replication, its heartbeats have stopped. The jobs run, from their copies where those exist, because a copy
+//     may be newer than the store.
+//  4. It had peers, and this node finds none. The jobs stay held until a peer or Valkey shows that it is gone.
+//  5. The member list no longer has it. The jobs run, except for those that a peer has too, and may have run or
+//     cancelled.
 package inheritance
 
 import (

@@ -3,6 +3,14 @@
 // A failed or slow dial, or unacknowledged data, makes an address suspect. The node then asks some peers to connect to it, and tries
 // again itself. It is cut off from the address only if it fails after a peer has succeeded. In the other order, a target that
 // restarts between the two would look like a fault of this node. A check opens a TCP connection and sends nothing.
+// Only on Linux does a node notice that the network drops the packets of a connection that is already open.
+//
+// This work stays on the node:
+//
+//   - Work for a loopback address or a Unix socket, which is a different server on each node.
+//   - Work for a target that this node has paused or blocks, because a peer would bypass that rule.
+//   - Work that has already moved, which could otherwise move back and forth.
+//   - The requests of a batch, large uploads, /websocket sessions, and work for an http URL behind an outbound proxy.
 package reach
 
 import (

@@ -3,6 +3,25 @@
 //
 // Work moves only to a member that ranks higher for its tenant, or that owns its route. Members whose views differ therefore cannot
 // pass it in a circle.
+//
+// A node scans its store once no member has joined or left for 30 s. It repeats the scan every 30 s, or every few
+// minutes if the store is large. This work stays:
+//
+//   - A backlog that will end within a minute, because moving would gain little.
+//   - A user's jobs for a target, while the owner has more than a tenth as many of them as this node. They would wait
+//     behind all those newer jobs.
+//   - The requests of a batch, and a call whose client waits.
+//   - Work for a target that the owner cannot send to, or that would exceed the owner's backlog limit.
+//   - Work for which the two nodes have different pauses, overrides, allowed domains or egress settings, because
+//     moving would bypass them.
+//   - Work for a loopback address or a Unix socket, which is a different server on each node. If such work was handed
+//     off, it returns only to the node that first accepted it.
+//   - All work of a node in drain mode, or of one that registers with a control plane and has reserved_for, role,
+//     pools or Valkey membership.
+//
+// A member that gets work and leaves within five minutes of its start must next run twice as long before it gets any.
+// If a node fails in the middle of a move, two nodes run one user's jobs until the rest has moved. Jobs with an order
+// key keep their order even then.
 package rebalance
 
 import (

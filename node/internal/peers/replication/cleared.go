@@ -9,6 +9,10 @@ import (
 // An older snapshot of Valkey brings back the unfinished copies of a node that has since stopped or been taken over. Their outcomes may
 // have expired, and that node's checkpoints are gone. The members therefore record when they have seen the node without work, and a
 // takeover deletes the unfinished copies under an earlier lease. A final report alone is no proof: the node may not have adopted its inbox.
+//
+// The copies run again if the node left more than 24 hours ago or while Valkey was away, or if it returns on an empty
+// disk. They also do if any other node has crashed, started or restarted since it left, because the cluster cannot tell
+// a routine restart from one that lost the disk with those jobs.
 
 // Census is the fleet's table of nodes. Its times are in Unix ms on Valkey's clock.
 type Census interface {

@@ -20,4 +20,7 @@
 //
 // A node is not taken over while it responds to a peer (members.go), and yields its lease to a new process with its ID
 // (succession.go). Another region can take over copies too (export.go). See docs/operate/replication.md.
+//
+// After an outage of Valkey, the wait before a takeover starts again. A job that is taken over joins the end of its
+// tenant's queue.
 package replication

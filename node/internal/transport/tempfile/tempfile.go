@@ -1,4 +1,12 @@
 // Package tempfile creates files for data that does not fit in memory and must not outlive the process.
+//
+// The files of large bodies take at most a quarter of the space that would be free without them, and a descriptor
+// each. Beyond that, a body stays in memory. A lack of both never repeats a request:
+//
+//   - A job's response waits for memory until the attempt's timeout. The job then ends with what the node has read.
+//   - A relayed or streamed response waits for at most 4 s. Its client gets all of it, but its result is truncated.
+//   - The line of a batch fails.
+//   - A stream's last event is never cut. It keeps its response's memory until its clients have read it.
 package tempfile
 
 import (
