@@ -261,7 +261,7 @@ bench: build $(RELEASED_NODE) ## Run the Go benchmarks, then check CPU time agai
 	.ci/bench-peers bin/aquifer-bench ws --peer centrifugo --stores valkey $(BENCH_WS)
 	bin/aquifer-bench fleet --old $(RELEASED_NODE) $(if $(LONG),$(FLEET_LONG),$(FLEET_SHORT))
 
-bench-overload: build ## Overload a simulated service directly, behind HAProxy and behind a node, and draw the README's chart into ./bin.
+bench-overload: build ## Overload a simulated service directly, behind HAProxy and behind a node, and draw the manual's chart into ./bin.
 	.ci/haproxy
 	PATH="$$PATH:/usr/sbin" bin/aquifer-bench overload --chart bin/overload.svg
 
@@ -414,6 +414,6 @@ e2e-k8s: ## Restart a site and its nodes under load, in kubectl's current cluste
 e2e-deploy: ## Check the deployment recipes with Kubernetes' API server, buildah and linters; needs Linux, root and micromamba.
 	.ci/e2e-deploy
 
-e2e-install: dist ## Run the README's first job from each package, and a batch and a notebook after pip install from git; needs Linux.
+e2e-install: dist ## Run a job from each package, and a batch and a notebook after pip install from git; needs Linux.
 	.ci/install-check
 	.ci/install-source

@@ -16,7 +16,7 @@ import (
 type overloadCmd struct {
 	Node   string    `help:"The aquifer binary under test." default:"./bin/aquifer" type:"path"`
 	Loads  []float64 `help:"The heavy user's loads, as multiples of the service's capacity." default:"0.5,0.8,1,1.25,1.5,2,3"`
-	Rounds int       `help:"Rounds of 30 s, each with other arrivals." default:"3"`
+	Rounds int       `help:"Rounds of 30 s, each with other arrivals." default:"11"`
 	Chart  string    `help:"Also draw the medians into this SVG file." type:"path"`
 	JSON   bool      `name:"json" help:"Print JSON instead of tables."`
 }

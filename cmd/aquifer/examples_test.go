@@ -21,7 +21,6 @@ import (
 
 // examplePages are the documents whose examples need only one node.
 var examplePages = []string{
-	"README.md",
 	"docs/guides/inference.md",
 	"docs/guides/jobs.md",
 	"docs/guides/pace.md",

@@ -11,12 +11,14 @@ import (
 const description = `Aquifer is a load balancer with a durable queue. When your servers or a model API are at their limit,
 requests wait, fairly between users, instead of failing. Start here:
 
+  aquifer serve                          queue durable jobs, at localhost:8080
+  aquifer job submit --url URL           have that node send and retry a request
   aquifer proxy host-1:8000 host-2:8000  balance servers, at localhost:8088
   aquifer run -- python eval.py          pace a program's model calls
   aquifer batch in.jsonl -o out.jsonl    send a file of prompts
   aquifer demo                           see it work; needs nothing else
 
-For tokens, durable jobs or a cluster, run "aquifer serve --config FILE" with routes such as these:
+For limits, tokens or a cluster, run "aquifer serve --config FILE" with routes such as these:
 
   routes:
     app:

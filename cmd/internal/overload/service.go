@@ -1,5 +1,5 @@
 // Package overload simulates a web service and two users, one of whom sends more than it can take. The demo and the benchmark behind
-// the README's chart share it.
+// the manual's chart share it.
 package overload
 
 import (
