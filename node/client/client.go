@@ -44,6 +44,7 @@ type Client struct {
 
 	base      string
 	transport http.RoundTripper
+	owners    *ownerCache
 }
 
 // New returns a client of the node at baseURL, such as http://localhost:8080. If transport is nil, the client uses
@@ -62,7 +63,7 @@ func New(baseURL string, transport http.RoundTripper) (*Client, error) {
 	return &Client{
 		MaxBytes: DefaultMaxBytes, Reconnects: DefaultReconnects,
 		Token: strings.TrimSpace(os.Getenv(TokenVariable)), //nolint:forbidigo // a client is not configured by node.FromEnv
-		base:  strings.TrimSuffix(u.String(), "/"), transport: transport,
+		base:  strings.TrimSuffix(u.String(), "/"), transport: transport, owners: new(ownerCache),
 	}, nil
 }
 

@@ -70,6 +70,9 @@ type Load struct {
 }
 
 // Submit submits a job.
+//
+// In a cluster, the client remembers the user's owner for a minute, or until a submission fails. It asks a load
+// balancer for that node with the headers X-Aquifer-Prefer-Node and Fly-Prefer-Instance-Id, which saves a hop.
 func (c *Client) Submit(ctx context.Context, s Submission) (Receipt, error) {
 	q := request{
 		method: http.MethodPost, path: "/jobs", body: newSubmissionBody(s),
@@ -79,7 +82,13 @@ func (c *Client) Submit(ctx context.Context, s Submission) (Receipt, error) {
 	if s.WithDurability != "" {
 		q.header.Set("X-Aqueduct-Durability", s.WithDurability)
 	}
-	return c.receipt(ctx, q)
+	if s.Scope == "shared" { // the owner of a shared key is not the user's
+		return c.receipt(ctx, q)
+	}
+	hint := c.owners.hint(q.header, s.UserID)
+	r, h, err := c.receiptWithHeader(ctx, q)
+	c.owners.update(s.UserID, hint, h.Get("X-Aquifer-Cluster-Owner"))
+	return r, err
 }
 
 // Redrive runs a finished job again as a new job.
@@ -112,10 +121,16 @@ func (c *Client) RedriveWebhook(ctx context.Context, id string) error {
 }
 
 func (c *Client) receipt(ctx context.Context, q request) (Receipt, error) {
+	r, _, err := c.receiptWithHeader(ctx, q)
+	return r, err
+}
+
+// receiptWithHeader also returns the response's header, which is nil after an error.
+func (c *Client) receiptWithHeader(ctx context.Context, q request) (Receipt, http.Header, error) {
 	var r Receipt
 	h, err := c.call(ctx, q, &r)
 	if err != nil {
-		return Receipt{}, err
+		return Receipt{}, nil, err
 	}
 	r.Durability = header(h, "Durability")
 	r.Load = Load{
@@ -124,7 +139,7 @@ func (c *Client) receipt(ctx context.Context, q request) (Receipt, error) {
 		QueueBacklog:    number(h, "Queue-Backlog"),
 	}
 	r.Load.Pressure, _ = strconv.ParseFloat(header(h, "Admission-Pressure"), 64) // informational; 0 if malformed
-	return r, nil
+	return r, h, nil
 }
 
 func number(h http.Header, name string) int {
