@@ -1,6 +1,7 @@
 import { Backoff } from "./backoff.js";
 import { AquiferError, checkStatus, SkippedNodesError } from "./error.js";
 import type { HeaderChanges, Job, JobEvent, JobFilter, Outcome, Receipt, Submission } from "./job.js";
+import { OwnerCache } from "./owners.js";
 import { persist, resumable } from "./resume.js";
 import { parseEvents } from "./sse.js";
 import { chunks, endsWithin, onAbort } from "./stream.js";
@@ -53,6 +54,7 @@ interface Page {
 export class Client {
   readonly #base: string;
   readonly #options: ClientOptions;
+  readonly #owners = new OwnerCache();
 
   /** @param url The node, such as http://localhost:8080. */
   constructor(url: string | URL, options: ClientOptions = {}) {
@@ -66,7 +68,8 @@ export class Client {
 
   /** Submits a job. The node has stored it when the result resolves. */
   async submit(job: Submission, options: CallOptions = {}): Promise<Receipt> {
-    return (await this.#send("POST", "/jobs", options, job)).json();
+    const send = (headers: Record<string, string>) => this.#send("POST", "/jobs", { ...options, headers }, job);
+    return this.#owners.submit(job, options.headers ?? {}, send);
   }
 
   /**

@@ -12,6 +12,7 @@ from ._api import API, Headers, Poll, decode_batch, decode_job, decode_receipt
 from ._errors import APIError
 from ._events import Event
 from ._follow import afollow, follow
+from ._owners import OwnerCache
 from ._pages import apaginate, paginate
 from ._response import AsyncJobResponse, JobResponse
 from ._retry import DEFAULT_PATIENCE
@@ -44,10 +45,13 @@ class Client:
     ) -> None:
         self._http = http_client or httpx2.Client(timeout=_TIMEOUT, limits=_LIMITS)
         self._api = API(self._http, base_url, token, patience)
+        self._owners = OwnerCache()
 
     def submit(self, *, durability: Durability | None = None, **job: Unpack[Submission]) -> Receipt:
         """Submit a job. It is safe to repeat after any error, because the key prevents a second job."""
-        return decode_receipt(self._http.send(self._api.submit(job, durability)))
+        request = self._api.submit(job, durability)
+        with self._owners.hint(job, request) as learn:
+            return decode_receipt(learn(self._http.send(request)))
 
     def submit_batch(
         self, jobs: Iterable[Submission], *, durability: Durability | None = None
@@ -140,10 +144,13 @@ class AsyncClient:
     ) -> None:
         self._http = http_client or httpx2.AsyncClient(timeout=_TIMEOUT, limits=_LIMITS)
         self._api = API(self._http, base_url, token, patience)
+        self._owners = OwnerCache()
 
     async def submit(self, *, durability: Durability | None = None, **job: Unpack[Submission]) -> Receipt:
         """See Client.submit."""
-        return decode_receipt(await self._http.send(self._api.submit(job, durability)))
+        request = self._api.submit(job, durability)
+        with self._owners.hint(job, request) as learn:
+            return decode_receipt(learn(await self._http.send(request)))
 
     async def submit_batch(
         self, jobs: Iterable[Submission], *, durability: Durability | None = None
