@@ -88,6 +88,7 @@ image-files:
 
 deps: ## Install the Debian, PyPI and npm packages that the tests need.
 	.ci/valkey
+	.ci/haproxy
 	.ci/python
 	.ci/e2e-deps
 	.ci/client-typescript deps

@@ -2,9 +2,12 @@
 #
 #   docker compose up                      nodes discover each other by gossip
 #   docker compose --profile valkey up     nodes discover each other through Valkey
-#   docker compose --profile '*' down      removes the containers of both profiles
+#   docker compose --profile '*' down      removes the containers of all profiles
 #
-# Both profiles run the same three nodes on the same volumes. The secrets in this file are public: do not use it in production.
+# Add --profile haproxy to either profile for a load balancer on localhost:8080 that sends each job to its owner.
+#
+# The profiles gossip and valkey run the same three nodes on the same volumes.
+# The secrets in this file are public: do not use it in production.
 
 x-image: &image
   image: ${AQUIFER_IMAGE:-aquifer}
@@ -102,6 +105,15 @@ services:
     networks: {default: {aliases: [node-3]}}
     ports: ["127.0.0.1:${PORT_3:-8083}:8080"]
     volumes: ["node-3:/data", *targets]
+
+  haproxy:
+    image: ${HAPROXY_IMAGE:-haproxy:3.0-alpine}
+    profiles: [haproxy]
+    command: [haproxy, -f, haproxy.cfg]
+    working_dir: /etc/aquifer/haproxy
+    ports: ["127.0.0.1:${PORT_HAPROXY:-8080}:8080"]
+    volumes: [*targets]
+    restart: unless-stopped
 
 volumes:
   node-1:
