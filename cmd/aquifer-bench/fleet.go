@@ -15,7 +15,7 @@ import (
 type fleetCmd struct {
 	nodeOptions
 	Old      string        `help:"An older aquifer binary to measure too, except in a large cluster." type:"existingfile"`
-	Only     []string      `help:"Parts to run: ${enum}." enum:"cost,replicated,single,overload,gossip,valkey" default:"cost,replicated"`
+	Only     []string      `help:"Parts to run: ${enum}." enum:"cost,jobs,replicated,single,overload,gossip,valkey" default:"cost,replicated"`
 	Requests int           `help:"Jobs or calls that each cluster gets in a round." default:"2000"`
 	Rounds   int           `help:"Rounds of each workload." default:"3"`
 	C        int           `short:"c" help:"Jobs in flight, over a quarter as many connections. A saturated cluster gets them for each node." default:"256"`
@@ -28,8 +28,9 @@ type fleetCmd struct {
 // Help returns the command's detailed help.
 func (fleetCmd) Help() string {
 	return `cost saturates clusters of 1, 3 and 6 nodes in turn, and derives their capacity in lone nodes from
-the CPU time of a job or a call. replicated does the same for 3 nodes with replication and shared
-idempotency. All processes share one core, for which these parts need util-linux.
+the CPU time of a job or a call. jobs measures only its rows for returning users' jobs, sent to any
+node and to their owner. replicated measures 3 nodes with replication and shared idempotency. All
+processes share one core, for which these parts need util-linux.
 
 single times one client's submissions, without Valkey, with a near one and with one 80 ms away.
 overload offers 6 nodes twice their capacity, and reports how much of it they still finish.
@@ -75,7 +76,7 @@ func (c *fleetCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
 			return c.withFleetRig(ctx, s.Err, func(ctx context.Context, r *fleetRig) error { return r.measure(ctx, part, &report) })
 		}
 		var failure error
-		if part == "cost" || part == "replicated" || part == "overload" {
+		if part == "cost" || part == "jobs" || part == "replicated" || part == "overload" {
 			failure = onOneCore(ctx, measure)
 		} else {
 			failure = measure()
@@ -162,7 +163,7 @@ func (r *fleetRig) measure(ctx context.Context, part string, report *fleetReport
 		}
 		return nil
 	}
-	costs, err := r.measureCapacity(ctx, part == "replicated")
+	costs, err := r.measureCapacity(ctx, part)
 	report.Costs = append(report.Costs, costs...)
 	return err
 }

@@ -64,8 +64,8 @@ func onOneCore(ctx context.Context, f func() error) error {
 const writesSettle = 150 * time.Millisecond
 
 // measureCapacity saturates one cluster at a time, and derives its capacity from the CPU time of its nodes.
-func (r *fleetRig) measureCapacity(ctx context.Context, replicated bool) (costs []fleetCost, _ error) {
-	rows, err := r.startRows(ctx, replicated)
+func (r *fleetRig) measureCapacity(ctx context.Context, part string) (costs []fleetCost, _ error) {
+	rows, err := r.startRows(ctx, part)
 	if err != nil {
 		return nil, err
 	}
@@ -94,25 +94,40 @@ func (r *fleetRig) measureCapacity(ctx context.Context, replicated bool) (costs 
 	return costs, nil
 }
 
-// startRows starts the clusters of each build.
-func (r *fleetRig) startRows(ctx context.Context, replicated bool) (rows []*capacityRow, _ error) {
+// fleetShape is the size of a cluster and the kinds of request that it gets.
+type fleetShape struct {
+	size  int
+	works []fleetWork
+}
+
+// shapesOf returns the clusters of a part of the command. The lone node comes first.
+func shapesOf(part string) []fleetShape {
 	jobs, firstJobs := fleetWork{name: "jobs"}, fleetWork{name: "jobs of new users", newUsers: true}
+	owned := fleetWork{name: "jobs sent to their owner", toOwner: true}
 	calls := fleetWork{name: "calls of a route with an owner", calls: true}
-	type shape struct {
-		size  int
-		works []fleetWork
-	}
-	shapes := []shape{{1, []fleetWork{jobs, calls}}, {3, []fleetWork{jobs, firstJobs, calls}}, {6, []fleetWork{jobs, firstJobs}}}
-	if replicated {
+	switch part {
+	case "jobs":
+		return []fleetShape{{1, []fleetWork{jobs}}, {3, []fleetWork{jobs, owned}}, {6, []fleetWork{jobs, owned}}}
+	case "replicated":
 		jobs.name, firstJobs.name = "jobs, with Valkey", "jobs of new users, with Valkey"
-		shapes = []shape{{1, []fleetWork{{name: "jobs"}}}, {3, []fleetWork{jobs, firstJobs}}}
+		return []fleetShape{{1, []fleetWork{{name: "jobs"}}}, {3, []fleetWork{jobs, firstJobs}}}
 	}
+	return []fleetShape{
+		{1, []fleetWork{jobs, calls}},
+		{3, []fleetWork{jobs, owned, firstJobs, calls}},
+		{6, []fleetWork{jobs, owned, firstJobs}},
+	}
+}
+
+// startRows starts the clusters of each build.
+func (r *fleetRig) startRows(ctx context.Context, part string) (rows []*capacityRow, _ error) {
+	replicated := part == "replicated"
 	type loneKey struct {
 		build fleetBuild
 		calls bool
 	}
 	lone := make(map[loneKey]*capacityRow)
-	for _, s := range shapes {
+	for _, s := range shapesOf(part) {
 		for _, b := range r.builds() {
 			c := &fleetCluster{build: b, provider: "gossip", replicated: replicated && s.size > 1, saturated: true, alone: s.size == 1}
 			if err := r.startCluster(ctx, c, s.size); err != nil {

@@ -127,7 +127,7 @@ func (l *largeRun) jobs(ctx context.Context, w fleetWork) error {
 func (l *largeRun) reads(ctx context.Context, name, path string) error {
 	return l.count(ctx, name, largeReads, func() error {
 		for range largeReads {
-			resp, err := harness.Get(ctx, "http://"+l.cluster.nodeFor(0, false).Addr+path)
+			resp, err := harness.Get(ctx, "http://"+l.cluster.nodeFor(0, fleetWork{}).Addr+path)
 			if err != nil {
 				return err
 			}

@@ -14,10 +14,13 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// nodeFor returns the node that gets a request of a user: any node, or with forwarded any but the user's owner.
-func (c *fleetCluster) nodeFor(user int, forwarded bool) *fleetNode {
+// nodeFor returns the node that gets a request of a user.
+func (c *fleetCluster) nodeFor(user int, w fleetWork) *fleetNode {
 	size := len(c.nodes)
-	if forwarded {
+	if w.toOwner {
+		return c.nodes[c.ownerOf(userID(user))]
+	}
+	if w.forwarded {
 		return c.nodes[(c.ownerOf(userID(user))+1+rand.IntN(size-1))%size]
 	}
 	return c.nodes[rand.IntN(size)]
@@ -30,6 +33,7 @@ func userID(user int) string { return fmt.Sprint("tenant-", user) }
 type fleetWork struct {
 	name      string
 	forwarded bool    // no request is sent to its owner
+	toOwner   bool    // each request is sent to its owner
 	calls     bool    // a route's calls instead of jobs
 	newUsers  bool    // each job is the first of its user
 	users     int     // the number of returning users; 0 for the flag's
@@ -50,7 +54,7 @@ func (r *fleetRig) send(ctx context.Context, w fleetWork, count int, c *fleetClu
 	}
 	route := func(i int) (*fleetNode, int) {
 		user := firstUser + i%users
-		return c.nodeFor(user, w.forwarded), user
+		return c.nodeFor(user, w), user
 	}
 	inFlight := r.C
 	if c.saturated {

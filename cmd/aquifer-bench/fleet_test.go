@@ -7,14 +7,18 @@ import (
 	"time"
 )
 
-func TestForwardedRequestAvoidsItsOwner(t *testing.T) {
+func TestRequestAvoidsOrReachesItsOwner(t *testing.T) {
 	c := &fleetCluster{}
 	for i := range 3 {
 		c.nodes = append(c.nodes, &fleetNode{id: fmt.Sprint("node-", i+1)})
 	}
 	for user := range 200 {
-		if c.nodeFor(user, true) == c.nodes[c.ownerOf(userID(user))] {
+		owner := c.nodes[c.ownerOf(userID(user))]
+		if c.nodeFor(user, fleetWork{forwarded: true}) == owner {
 			t.Fatalf("a forwarded request of user %d goes to its owner", user)
+		}
+		if c.nodeFor(user, fleetWork{toOwner: true}) != owner {
+			t.Fatalf("a request of user %d misses its owner", user)
 		}
 	}
 }
