@@ -176,7 +176,7 @@ func TestImage(t *testing.T) {
 func TestDockerPageMatchesComposeFile(t *testing.T) {
 	text, file := readFile(t, "../../docs/operate/deploy.md"), readCompose(t)
 	for _, name := range slices.Sorted(maps.Keys(file.Services)) {
-		if name != "haproxy" && !strings.Contains(text, "`"+name+"`") {
+		if !strings.Contains(text, "`"+name+"`") {
 			t.Errorf("the service %s is not described", name)
 		}
 	}
