@@ -5,10 +5,11 @@
 //
 // # Failures
 //
-// A session that waits for a failed store stops reading once it has 256 KiB from one side, and its backend's pings then
-// go unanswered. An unrecorded session replays nothing, and holds no connection for a client that leaves. When the
-// store is back, it waits up to two minutes for the backend to finish its answer, and closes the socket. If its node
-// stops before that, the loss is recorded only when the same client resumes from its cursor.
+// A session that waits for a failed store stops reading once it has 128 messages or 256 KiB from one side, and its
+// backend's pings then go unanswered. An unrecorded session replays nothing, and holds no connection for a client that
+// leaves. When the store is back, it waits up to two minutes for the backend to finish its answer, and closes the
+// socket. If its node stops before the store is back, the loss is recorded only when the same client resumes from its
+// cursor.
 //
 // A stopping node outside a cluster does not wait for a backend's answer, unless the client returns within seconds
 // through another node that uses the same Valkey.
@@ -16,11 +17,6 @@
 // Without Valkey, a client with a cursor waits three minutes for a dead node. A client without one does not, because
 // its session is probably new. If the hash of its session ID picks a node that has just died, its handshakes fail for
 // about 30 s, in case that node restarts and has a transcript after all. Another node then starts a new transcript.
-//
-// # Space
-//
-// One transcript takes at most an eighth of Valkey's maxmemory, or a sixteenth of an AQUIFER_DB_MAX_BYTES that is set
-// to a number.
 package websocket
 
 import (

@@ -24,8 +24,8 @@
 //
 // # Shares
 //
-// One visitor may use at most 80 % of the sockets and held connections that other visitors leave free. If one visitor's
-// transcripts exceed a quarter of the space for transcripts, that visitor's oldest are deleted.
+// One visitor may use at most 80 % of the sockets and held connections that other visitors leave free. A Ledger keeps
+// its transcripts within a quarter of the space for transcripts.
 //
 // # When a page's socket gets 1006
 //
@@ -37,8 +37,8 @@
 //   - Valkey fails after the socket has resumed once: an unnamed socket pauses, and closes after about 50 s. A named
 //     one closes after about 10 s.
 //
-// Without Valkey, a page that was away misses the recorded messages of a node that has ended, unless the node is back
-// within 3 s.
+// With transcripts on the nodes' disks, a page that was away misses the recorded messages of a node that has ended,
+// unless the node is back within 3 s.
 package sitesession
 
 import (

@@ -3,11 +3,7 @@
 // A task is a view of a job, and the adapter stores no tasks of its own. A task therefore survives a restart, and every node
 // of a cluster can read, follow and cancel the task. See docs/guides/agents.md.
 //
-// A task's ID is its job's ID, with a suffix if the client sent a contextId or no tenant. ListTasks shows such a task
-// under the job's ID alone, and reads all of the tenant's jobs for each call.
-//
-// A push notification has up to 6 attempts. A task can have 10 push configurations, and 10,000 tasks can await a
-// notification.
+// ListTasks reads all of the tenant's jobs for each call, and shows each task under its job's ID alone.
 package a2a
 
 import (

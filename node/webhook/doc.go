@@ -23,6 +23,6 @@
 // HTTP transport, pacing and queueing belong to other packages.
 //
 // Deliveries that hang do not block a receiver's other users. If all that max_concurrent allows have gone unanswered
-// for 10 s, the queue starts one more, for another user. After a 429 or 503 to that delivery, it starts no extra one
-// for 10 minutes.
+// for 10 s, the queue starts one more, for another user. After a 409, 423, 429 or 503 to that delivery, it starts no
+// extra one for 10 minutes.
 package webhook

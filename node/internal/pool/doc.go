@@ -23,10 +23,4 @@
 // idle. Reputations are not shared, because a member that one node cannot reach may be healthy for the others.
 //
 // The types reputation, health, member and pool are pure: they have no clock, lock or goroutine. Registry adds those.
-//
-// An unhealthy inference server is asked for its list of models, or for the route's health_path. If it had accepted the
-// call that failed, it must also generate one token. Not every failure is the server's fault: llama.cpp responds to a
-// malformed tool history with 500. So if only one user's calls fail at a member, only that user's calls avoid it, for
-// up to a minute. A member whose API key is revoked or has no credit is avoided for 30 s. A call that needs an object
-// of its member never moves.
 package pool

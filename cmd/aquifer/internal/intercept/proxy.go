@@ -2,8 +2,6 @@
 //
 // Prepare runs in aquifer run. It creates a CA and the command's environment. The Proxy runs in the node, on the command's listener.
 // It decrypts the connections to model APIs and hands their calls to the session. All other traffic passes through unchanged.
-//
-// The proxy requires a password. On Linux, it also admits the user's own processes without one.
 package intercept
 
 import (

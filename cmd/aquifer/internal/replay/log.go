@@ -2,9 +2,6 @@
 //
 // A call has a Key, and its n-th repeat in a run has the n-th Slot of that key. A failed call releases its slot, so that an SDK's
 // retry does not count as a repeat.
-//
-// A Key covers the method, the URL and the body. It ignores headers, the order of JSON keys except among a schema's
-// properties, and a model call's metadata, prompt_cache_key, safety_identifier and user.
 package replay
 
 import (

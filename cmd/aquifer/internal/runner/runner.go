@@ -8,12 +8,7 @@
 // aquifer batch is a session too, without a command (batch.go).
 //
 // The base URLs are the same in each run, so that a tool that caches responses by URL, such as promptfoo, keeps its
-// cache. An unset OPENAI_API_BASE is set only if the environment or the program's files name OPENAI_API_KEY, and
-// nothing suggests Azure or another address.
-//
-// If a command closes a stream and keeps running, the node cancels that call. With --resume, it finishes and saves the
-// stream if the command exits within a quarter of a second, as after Ctrl-C. The next run with that name waits for such
-// calls.
+// cache. A run with --resume waits for the calls that the previous run of that name has left in flight.
 package runner
 
 import (

@@ -3,8 +3,7 @@
 //
 // The rules are never stored with a job. Each attempt reads them, so that a reload reaches the jobs that already wait.
 //
-// A max_retries of 4 or more acts like the default: throttled attempts and those that find no server use no retry. A
-// lower number acts as if the job had set it. A response that require_2xx rejects does not slow its tenant down.
+// A response that require_2xx rejects does not slow its tenant down.
 package delivery
 
 import (

@@ -11,8 +11,8 @@
 //   - A proxy had no server behind it: 503, Cloudflare's 521, 522, 523, 525, 526 or 530, or a 502 or a closed
 //     connection within 6 s. Three different jobs in a row are an outage. The failure uses no retry.
 //   - A proxy stopped waiting, or the server asked for a retry: 504, 524, a later 502 or closed connection, or another
-//     temporary failure with Retry-After. Three different jobs in a row are an outage, or ten calls of a route. The
-//     failure uses a retry.
+//     temporary failure with Retry-After. Three different jobs in a row are an outage. A route's calls need ten,
+//     unless they get Retry-After. The failure uses a retry.
 //   - The server failed the request: 500, 520 or a timeout. Ten different jobs in a row are an outage. The failure uses
 //     a retry.
 //
@@ -26,8 +26,8 @@
 // # Which work is held
 //
 // Work is held only if it has at least the default retries, and its host is named in the YAML file or has responded to
-// any node (package knownhosts). Each failure of other work uses a retry. Held work pays for an otherwise free failure
-// in three cases:
+// any node (package knownhosts). After a failure of TLS, the host must have responded. Each failure of other work uses
+// a retry. Held work pays for an otherwise free failure in three cases:
 //
 //   - It keeps failing while other jobs succeed at the same path, so it is at fault.
 //   - It sets its own number of retries, which then caps the attempts that connect.

@@ -2,11 +2,6 @@
 //
 // TPM ignores the size of the call that asks, so a user's small calls cannot starve a large one: it runs whole, and the next one waits.
 // TokensPerDay is not made up for later, so a call starts only if its estimate fits.
-//
-// A running call reserves its prompt's estimated size plus its max_tokens, or plus 4,096 without that. A new call
-// starts if the reservations leave room for its prompt and a response of up to 500 tokens. With 10,000 tokens left,
-// three of ten short calls without max_tokens start, because two reserve only about 8,200. Once the finished calls
-// leave no such room, calls get a 429 that SDKs do not retry. Codex and opencode get a 402 instead.
 package userlimit
 
 import (

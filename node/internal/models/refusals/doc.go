@@ -9,6 +9,6 @@
 //
 // The package is pure: it has no clock, lock or goroutine.
 //
-// The statuses are 400, 403, 404, 413 and 422, and the other backend must be in the same region and no more expensive.
-// A rejection of the prompt's content, or of an API key that the client has sent, goes to no other backend.
+// modelapi.MayDiffer selects the responses that open a Case. The other backend must be in the same region, and no more
+// expensive.
 package refusals

@@ -10,6 +10,7 @@
 //   - Work for a loopback address or a Unix socket, which is a different server on each node.
 //   - Work for a target that this node has paused or blocks, because a peer would bypass that rule.
 //   - Work that has already moved, which could otherwise move back and forth.
+//   - Delayed work, until it is due.
 //   - The requests of a batch, large uploads, /websocket sessions, and work for an http URL behind an outbound proxy.
 package reach
 

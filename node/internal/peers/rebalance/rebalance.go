@@ -19,7 +19,6 @@
 //   - All work of a node in drain mode, or of one that registers with a control plane and has reserved_for, role,
 //     pools or Valkey membership.
 //
-// A member that gets work and leaves within five minutes of its start must next run twice as long before it gets any.
 // If a node fails in the middle of a move, two nodes run one user's jobs until the rest has moved. Jobs with an order
 // key keep their order even then.
 package rebalance

@@ -1,10 +1,4 @@
 // Package healthcheck decides when a backend's health is checked, and what the results mean. It has no clock, lock or goroutine.
-//
-// Without a health path, a backend is checked only when it fails or stops responding to calls.
-//
-// Some applications reject any host name but their own, as Django does with ALLOWED_HOSTS. The checks of an http://
-// backend therefore copy their Host header from a visitor's request, and use the backend's address until the first
-// visitor comes.
 package healthcheck
 
 import "time"

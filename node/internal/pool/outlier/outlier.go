@@ -13,8 +13,8 @@
 // backend.
 //
 // A backend is failing if it gives most users a 5xx other than 503 where a peer succeeds. It then gets only trials, as
-// long as another backend is up. A trial is one visitor's request about every 3 s, and eight good ones in a row bring
-// the traffic back.
+// long as another backend is up. A trial is one visitor's request, and a bad one delays the next by 3 s. Eight good
+// ones in a row bring the traffic back, or up to 32 after relapses.
 //
 // A backend is slow if it takes over six times as long as a peer, and at least 50 ms longer. It keeps half of its
 // share, plus the requests for which the others have no room, because the quick one may be the broken one, as when it

@@ -10,11 +10,11 @@
 // MiB. An uncompressed stream of events may be longer, and its last 16 MiB are then kept. Of an EventSource, the last
 // five to ten minutes are kept. On a full disk, an answer above 64 KiB is not kept.
 //
-// All answers may take half of AQUIFER_SPOOL_MAX_BYTES, and their number is limited to one for each 256 KiB of the
-// node's memory limit. One visitor gets a quarter of both.
+// All answers may take half of AQUIFER_SPOOL_MAX_BYTES, or 64 MiB if that is more. Their number is limited to one for
+// each 256 KiB of the node's memory limit. One visitor gets a quarter of both.
 //
 // At shutdown, a cluster's member waits a minute for a page that is away, and a lone node 5 s. An EventSource ends
-// after 10 s.
+// when the node closes its WebSockets.
 //
 // # What the script marks
 //

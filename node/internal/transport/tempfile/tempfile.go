@@ -1,7 +1,7 @@
 // Package tempfile creates files for data that does not fit in memory and must not outlive the process.
 //
 // The files of large bodies take at most a quarter of the space that would be free without them, and a descriptor
-// each. Beyond that, a body stays in memory. A lack of both never repeats a request:
+// each. Beyond that, a body stays in memory. If memory runs out too, the node does not repeat the request:
 //
 //   - A job's response waits for memory until the attempt's timeout. The job then ends with what the node has read.
 //   - A relayed or streamed response waits for at most 4 s. Its client gets all of it, but its result is truncated.

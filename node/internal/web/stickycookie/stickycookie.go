@@ -3,10 +3,6 @@
 // The cookie's value is a tag of the backend and, after a dot, the time at which the cookie expires. The tag is a hash so short that
 // countless addresses have the same one. It needs no secret, because it can choose only among the backends that its route may use anyway.
 //
-// The cookie is HttpOnly, and lasts at least as long as the application's cookies. If those have Secure or
-// SameSite=None, so does it. The node removes it before it forwards a request, and sets none if the application sets
-// none.
-//
 // If a backend accepts connections but fails, as when its nginx responds with 502, a user without the cookie moves at
 // once. A user with it moves only after the backend has had no success for 10 s, so that a quick restart ends no
 // session. Once health checks mark the backend down, all users move.
