@@ -98,6 +98,7 @@ func (r *fleetRig) measureCapacity(ctx context.Context, part string) (costs []fl
 type fleetShape struct {
 	size  int
 	works []fleetWork
+	apart bool // the nodes form no cluster
 }
 
 // shapesOf returns the clusters of a part of the command. The lone node comes first.
@@ -105,17 +106,22 @@ func shapesOf(part string) []fleetShape {
 	jobs, firstJobs := fleetWork{name: "jobs"}, fleetWork{name: "jobs of new users", newUsers: true}
 	owned := fleetWork{name: "jobs sent to their owner", toOwner: true}
 	calls := fleetWork{name: "calls of a route with an owner", calls: true}
+	separate := fleetWork{name: "jobs on separate nodes", toOwner: true}
+	cluster := func(size int, works ...fleetWork) fleetShape { return fleetShape{size: size, works: works} }
+	apart := func(size int, works ...fleetWork) fleetShape { return fleetShape{size: size, works: works, apart: true} }
 	switch part {
 	case "jobs":
-		return []fleetShape{{1, []fleetWork{jobs}}, {3, []fleetWork{jobs, owned}}, {6, []fleetWork{jobs, owned}}}
+		return []fleetShape{
+			apart(1, jobs), cluster(3, jobs, owned), apart(3, separate), cluster(6, jobs, owned), apart(6, separate),
+		}
 	case "replicated":
 		jobs.name, firstJobs.name = "jobs, with Valkey", "jobs of new users, with Valkey"
-		return []fleetShape{{1, []fleetWork{{name: "jobs"}}}, {3, []fleetWork{jobs, firstJobs}}}
+		return []fleetShape{apart(1, fleetWork{name: "jobs"}), cluster(3, jobs, firstJobs)}
 	}
 	return []fleetShape{
-		{1, []fleetWork{jobs, calls}},
-		{3, []fleetWork{jobs, owned, firstJobs, calls}},
-		{6, []fleetWork{jobs, owned, firstJobs}},
+		apart(1, jobs, calls),
+		cluster(3, jobs, owned, firstJobs, calls), apart(3, separate),
+		cluster(6, jobs, owned, firstJobs), apart(6, separate),
 	}
 }
 
@@ -129,13 +135,13 @@ func (r *fleetRig) startRows(ctx context.Context, part string) (rows []*capacity
 	lone := make(map[loneKey]*capacityRow)
 	for _, s := range shapesOf(part) {
 		for _, b := range r.builds() {
-			c := &fleetCluster{build: b, provider: "gossip", replicated: replicated && s.size > 1, saturated: true, alone: s.size == 1}
+			c := &fleetCluster{build: b, provider: "gossip", replicated: replicated && s.size > 1, saturated: true, alone: s.apart}
 			if err := r.startCluster(ctx, c, s.size); err != nil {
 				return nil, err
 			}
 			for _, w := range s.works {
 				row := &capacityRow{fleetWork: w, cluster: c}
-				if c.alone {
+				if s.size == 1 {
 					lone[loneKey{b, w.calls}] = row
 				}
 				row.lone, rows = lone[loneKey{b, w.calls}], append(rows, row)

@@ -28,7 +28,7 @@ type fleetNode struct {
 type fleetCluster struct {
 	build    fleetBuild
 	provider string
-	// alone means a single node without cluster settings.
+	// alone means that the nodes have no cluster settings.
 	alone bool
 	// saturated means that the nodes run inside onOneCore, and that the load grows with their number.
 	saturated bool
@@ -54,18 +54,18 @@ func (r *fleetRig) startCluster(ctx context.Context, c *fleetCluster, size int) 
 			return err
 		}
 	}
-	if c.alone {
-		return r.addNode(ctx, c)
-	}
 	for i := range size {
 		if err := r.addNode(ctx, c); err != nil {
 			return err
 		}
-		if c.provider == "gossip" && i%joinsAtOnce == 0 {
+		if c.provider == "gossip" && i%joinsAtOnce == 0 && !c.alone {
 			if err := c.awaitMembers(ctx); err != nil {
 				return err
 			}
 		}
+	}
+	if c.alone {
+		return nil
 	}
 	return c.awaitMembers(ctx)
 }
