@@ -108,7 +108,9 @@ func shapesOf(part string) []fleetShape {
 	calls := fleetWork{name: "calls of a route with an owner", calls: true}
 	separate := fleetWork{name: "jobs on separate nodes", toOwner: true}
 	cluster := func(size int, works ...fleetWork) fleetShape { return fleetShape{size: size, works: works} }
-	apart := func(size int, works ...fleetWork) fleetShape { return fleetShape{size: size, works: works, apart: true} }
+	apart := func(size int, works ...fleetWork) fleetShape {
+		return fleetShape{size: size, works: works, apart: true}
+	}
 	switch part {
 	case "jobs":
 		return []fleetShape{
