@@ -77,6 +77,9 @@ func (w *reportWiring) measure(r *load.Readings) {
 	r.Memory = load.Usage{Used: (v.MemoryMB + v.MemoryReservedMB) * admit.MB, Limit: v.MemoryLimitMB * admit.MB}
 	r.Store = load.Usage{Used: v.DBBytes, Limit: v.DBMaxBytes}
 	r.Backlog = load.FullestTarget(w.jobs.queue, w.jobs.admission.MaxPending)
+	if w.cfg.Inbound.Enabled {
+		r.Waiting = w.jobs.queue.Stats().Waiting
+	}
 	r.Users = load.Users(w.jobs.queue, w.jobs.webhooks)
 }
 

@@ -28,18 +28,12 @@ func (u Usage) percent() int {
 	return int(min(max(100*float64(u.Used)/float64(u.Limit), 0), 100))
 }
 
-// share returns the part of the limit that is used.
-func (u Usage) share() float64 {
-	if u.Limit <= 0 {
-		return 0
-	}
-	return float64(u.Used) / float64(u.Limit)
-}
-
 // Readings are the measurements behind a load report.
 type Readings struct {
 	// Memory and Store are in bytes. Backlog is that of the fullest target, in jobs.
 	Memory, Store, Backlog Usage
+	// Waiting is the number of jobs that wait for any target.
+	Waiting int
 	// Users is the number of users with unfinished jobs or pending webhooks.
 	Users int
 	// Sessions counts WebSocket clients. The Limit is 0 if WebSockets are off.

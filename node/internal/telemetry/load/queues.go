@@ -36,7 +36,7 @@ func FullestTarget(jobs Queue, limit int) (fullest Usage) {
 		if l.MaxBacklog.Given() {
 			u.Limit = int64(l.MaxBacklog.Value)
 		}
-		if u.share() > fullest.share() {
+		if u.percent() > fullest.percent() {
 			fullest = u
 		}
 	})
