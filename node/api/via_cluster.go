@@ -73,6 +73,7 @@ func (h *handler) runVia(
 	if got.Yields {
 		transfer.InPlaceOfOwner = false
 		unsent.restore(s.Request)
+		got.CarryWait(r.Header)
 		got.Move(func() int {
 			got, forwarded, err = h.placeVia(w, r, route, s, transfer)
 			return forwarded

@@ -41,6 +41,7 @@ func (h *handler) placeWeb(
 	case got.Yields:
 		t.InPlaceOfOwner = false
 		unsent.restore(q)
+		got.CarryWait(r.Header)
 		return got.Move(func() int { return h.placeWeb(w, r, route, q, t) })
 	case !fault.Is(err, fault.Draining):
 		setJobID(w.Header(), got.ID)

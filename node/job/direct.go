@@ -14,7 +14,8 @@ func (j *Job) Void(end Status) bool { return j.DirectOnly && end == Failed }
 // Voided reports whether the job was discarded on ending in state s. A discarded job frees its idempotency key and has no result
 // and no webhook.
 func (j *Job) Voided(s State) bool {
-	return j.Tentative(s) && s.Phase() == Failed || s.Reason == ReasonRerouted || s.Reason == ReasonNotExecuted
+	sentAgain := s.Reason == ReasonRerouted || s.Reason == ReasonNotExecuted || s.Reason == ReasonMovedToOwner
+	return j.Tentative(s) && s.Phase() == Failed || sentAgain
 }
 
 // Tentative reports whether the job, in state s, will be discarded unless its direct attempt completes it.

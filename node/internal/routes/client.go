@@ -42,6 +42,7 @@ type Client struct {
 	// KeepAlive, if not nil, sends an interim response, which restarts the client's limit on the wait for headers.
 	KeepAlive func()
 
+	waited time.Duration     // before the call moved to its owner
 	hop    *hop.Envelope     // set if the client is a node of another region
 	prompt *promptcache.Call // set if the call is scheduled by its prompt
 }
@@ -74,6 +75,9 @@ func ClientOf(w http.ResponseWriter, r *http.Request) Client {
 		c.Retry = c.Retry || awsRetry.MatchString(r.Header.Get("Amz-Sdk-Request"))
 	}
 	c.AtPort = forwarded.In(r.Header)
+	if !c.AtPort { // such a call never yields, and a visitor must not distort the site's figures
+		c.waited = carriedWait(r.Header)
+	}
 	c.WebSocket = httpcopy.IsWebSocket(r.Header)
 	switch {
 	case c.WebSocket: // a handshake must get no interim response

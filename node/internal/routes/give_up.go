@@ -10,14 +10,13 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
-	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // A call gives up only between attempts, and for one of ten reasons:
 //
 //   - The node is draining (check).
 //   - Only other nodes can connect to the target (isCutOff).
-//   - The call runs here in place of its owner, and the target has begun to reject calls (yields).
+//   - The call runs here in place of its owner, and a limit has appeared (yields).
 //   - The user has reached tokens_per_day (check).
 //   - The call cannot start by startBy, which is the route's max_wait or what the client's timeout leaves. hold_while_down extends
 //     max_wait.
@@ -90,6 +89,8 @@ func (w *waiter) check(
 		err = notSent(ReasonSignatureExpired, 0, fmt.Sprintf("route %q cannot send the request before its signature expires", w.route.Name))
 	case w.returnsToSender(&o, held), w.service.FailsOver(w.route, w.client.Transfer.Upload, o.failure != nil):
 		resp, err = w.giveUp(&o, 0, now)
+	case w.yields(&o, now):
+		err = errYields
 	case held && now.Before(o.startBy): // no estimate is possible before the target is back
 		return nil, min(pollInterval, o.startBy.Sub(now)), nil
 	case held:
@@ -97,16 +98,12 @@ func (w *waiter) check(
 	default:
 		left := w.allowedWait(&o, now)
 		wait := max(estimate(left), o.retryAt.Sub(now))
-		switch {
-		case wait >= left, w.stalled(&o), o.hopeless():
-			resp, err = w.giveUp(&o, wait, now)
-		case w.yields(&o, now):
-			err = errYields
-		default:
+		if wait < left && !w.stalled(&o) && !o.hopeless() {
 			return nil, min(pollInterval, left), nil
 		}
+		resp, err = w.giveUp(&o, wait, now)
 	}
-	w.gaveUp = w.relay == nil || w.relay.Reject(o.State, func() { w.service.cancel(ctx, w.id, job.ReasonNotExecuted) })
+	w.gaveUp = w.relay == nil || w.relay.Reject(o.State, func() { w.service.cancel(ctx, w.id, discardReason(err)) })
 	if !w.gaveUp { // an attempt has begun meanwhile
 		return nil, pollInterval, nil
 	}

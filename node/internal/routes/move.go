@@ -3,6 +3,8 @@ package routes
 import (
 	"context"
 	"errors"
+	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
@@ -50,11 +52,40 @@ var errYields error = &fault.Error{
 	Kind: fault.Unavailable, RetryAfter: time.Second, Detail: "the node cannot pass the call on to its owner",
 }
 
-// yields reports whether a call must move to its owner. Each node that kept its calls would probe the target on its
-// own, and take the others' successes for a limit that has fallen. A rejected call stays until its retry is nearly due.
+// yields reports whether a call must move to its owner. Each node that kept its calls would apply the whole limit, or
+// search for it on its own. A rejected call stays until its retry is nearly due.
 func (w *waiter) yields(o *outlook, now time.Time) bool {
 	mayYield := w.client.Transfer.InPlaceOfOwner && !w.call.AtPort
-	return mayYield && o.retryAt.Sub(now) <= 2*pollInterval && w.service.IsThrottled(w.route)
+	if !mayYield || o.retryAt.Sub(now) > 2*pollInterval || !o.retryAt.Before(o.startBy) || !now.Before(o.startBy) {
+		return false
+	}
+	return w.service.cfg.Cluster.IsLimited(w.route.Name)
+}
+
+// discardReason returns the reason that ends the job of a call that has given up with err.
+func discardReason(err error) string {
+	if errors.Is(err, errYields) {
+		return job.ReasonMovedToOwner
+	}
+	return job.ReasonNotExecuted
+}
+
+// waitedHeader holds the milliseconds since a call that has yielded first arrived. An older node ignores it.
+const waitedHeader = "X-Aquifer-Waited-Ms"
+
+// CarryWait records in the headers of a call that yields how long it has waited, so that its limits do not start again.
+func (r Result) CarryWait(h http.Header) {
+	h.Set(waitedHeader, strconv.FormatInt(time.Since(r.waiter.arrived).Milliseconds(), 10))
+}
+
+// carriedWait returns the time that CarryWait has recorded, or 0.
+func carriedWait(h http.Header) time.Duration {
+	value := h.Get(waitedHeader)
+	if value == "" {
+		return 0
+	}
+	ms, _ := strconv.ParseUint(value, 10, 24)   // 0 if malformed, and at most a few hours
+	return time.Duration(ms) * time.Millisecond //nolint:gosec // it has 24 bits
 }
 
 // prepareMove reports whether a call that has ended with err can go to another node. It then reads a spilled body back into q, as

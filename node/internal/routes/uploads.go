@@ -44,7 +44,7 @@ func (s *Service) HoldSlot(ctx context.Context, route *routing.Route, q *job.Req
 	if err := r.withholding(q, r.enterQueue); err != nil {
 		return err
 	}
-	defer r.leaveQueue()
+	defer r.leaveQueue(nil)
 	permit, _, err := r.awaitPermit(nil)
 	r.unregister()
 	r.gaveUp = true // only the member keeps a record

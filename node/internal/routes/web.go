@@ -101,7 +101,7 @@ func (r *webRequest) run() (*relay.Response, error) {
 	for {
 		permit, resp, err := r.awaitPermit(retry)
 		if permit == nil {
-			r.leaveQueue()
+			r.leaveQueue(err)
 			return resp, err
 		}
 		r.permit = permit
@@ -156,12 +156,12 @@ func (r *webRequest) awaitPermit(retry <-chan time.Time) (*queue.Turn, *relay.Re
 	return nil, nil, r.ctx.Err()
 }
 
-// leaveQueue ends a request that has stopped waiting.
-func (r *webRequest) leaveQueue() {
+// leaveQueue ends a request that has stopped waiting, for the reason err.
+func (r *webRequest) leaveQueue(err error) {
 	r.guest.Leave()
 	reason := job.ReasonCancelled
 	if r.gaveUp {
-		reason = job.ReasonNotExecuted
+		reason = discardReason(err)
 	}
 	web := &r.service.cfg.Web
 	if s, found := web.Records.Lookup(r.id); found {

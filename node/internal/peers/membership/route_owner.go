@@ -55,7 +55,12 @@ func (c *Cluster) needsOwner(r *http.Request, q *job.Request) bool {
 	case !q.Web && c.hasServerAtEachMember(q): // only a site's servers are expected to share their state
 		return true
 	}
-	return !c.cfg.RouteOwners.PingsAlone(q.Route, c.cfg.PlainBasis(q.Route))
+	return c.IsLimited(q.Route)
+}
+
+// IsLimited reports whether some member may know of a limit on a route's plain calls.
+func (c *Cluster) IsLimited(route string) bool {
+	return !c.cfg.RouteOwners.PingsAlone(route, c.cfg.PlainBasis(route))
 }
 
 // hasServerAtEachMember reports whether a call's backend is a loopback address or a socket, while the members have

@@ -4,11 +4,13 @@ import (
 	"net/http"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
@@ -180,4 +182,56 @@ func TestCallThatMovesToItsOwnerKeepsItsBodyAndItsWait(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestMovedCallKeepsItsMaxWait(t *testing.T) {
+	for _, settings := range []string{"max_wait: 10", "max_wait: 10, api: http"} {
+		runRoute(t, 3, `url: "http://target.test", `+settings, func(t *testing.T, r *fixture.Cluster) {
+			senders(r, "/items", "{}")
+			r.Target.Reply(nodetest.Status(429).With("Retry-After", "4"))
+			for _, c := range startAtEach(r, "/items", "{}") {
+				if c.Want(t, 429, "").Took > 10*time.Second {
+					t.Errorf("%s: the call took %v", settings, c.Took)
+				}
+			}
+		})
+	}
+}
+
+func TestMovedCallCountsOnce(t *testing.T) {
+	for _, settings := range []string{`url: "http://target.test"`, `url: "http://target.test", api: http`} {
+		runRoute(t, 3, settings, func(t *testing.T, r *fixture.Cluster) {
+			senders(r, "/items", "{}")
+			r.Target.Reply(nodetest.Status(429), nodetest.Status(429), nodetest.Status(429), nodetest.Text("done"))
+			fixture.WantAllServed(t, startAtEach(r, "/items", "{}"))
+			time.Sleep(time.Minute)
+			report, err := r.Node.Client().Usage(t.Context(), client.UsageQuery{Route: "api"})
+			if err != nil || len(report.Usage) != 1 || report.Usage[0].Calls != 9 || report.Usage[0].Failures != 0 {
+				t.Errorf("%s: got %+v, %v; want 9 calls and no failure", settings, report.Usage, err)
+			}
+		})
+	}
+}
+
+func TestWaitingCallsObeyANewLimitTogether(t *testing.T) {
+	runRoute(t, 3, `url: "http://target.test", hold_while_down: 1m`, func(t *testing.T, r *fixture.Cluster) {
+		senders(r, "/items", "{}")
+		r.Target.Reply(nodetest.Text("done").Late(time.Second))
+		r.Target.Stop()
+		var calls []*fixture.ViaCall
+		for range 6 {
+			calls = append(calls, startAtEach(r, "/items", "{}")...)
+		}
+		time.Sleep(2 * time.Second)
+		status, _, body := r.Send("PUT", "/targets/target.test/limits?scope=region", strings.NewReader(`{"max_concurrent": 4}`), nil)
+		if status != 200 {
+			t.Fatalf("got %d: %s", status, body)
+		}
+		time.Sleep(20 * time.Second)
+		r.Target.Start()
+		fixture.WantAllServed(t, calls)
+		if most := r.Target.MostOpen(); most > 4 {
+			t.Errorf("the target had %d calls at once", most)
+		}
+	})
 }

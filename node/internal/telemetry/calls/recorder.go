@@ -115,6 +115,8 @@ func (r *Recorder) withdrawn(j *job.Job, end *job.End) bool {
 	switch {
 	case end.Last != nil:
 		return false
+	case end.Reason == job.ReasonMovedToOwner:
+		return true
 	case j.Request.BatchLine != nil:
 		return end.Reason == job.ReasonNotExecuted || end.Reason == job.ReasonCancelled
 	}
