@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// readmePrelude replaces the README's waits. The first ends once the API has a request, and the second once all jobs have ended.
+// readmePrelude replaces the README's waits. The first ends once the API has a request, and the second once all jobs
+// have ended.
 const readmePrelude = `set +e
 trap 'kill $NODE $API 2>/dev/null; exit 0' EXIT
 waited() {

@@ -11,7 +11,7 @@ import (
 const description = `Aquifer is a load balancer with a durable queue. When your servers or a model API are at their limit,
 requests wait, fairly between users, instead of failing. Start here:
 
-  aquifer serve                          queue durable jobs, at localhost:8080
+  aquifer serve                          queue durable jobs, at port 8080
   aquifer job submit --url URL           have that node send and retry a request
   aquifer proxy host-1:8000 host-2:8000  balance servers, at localhost:8088
   aquifer run -- python eval.py          pace a program's model calls

@@ -18,7 +18,7 @@ import (
 
 // filterFlags select the jobs to list, cancel or redrive.
 type filterFlags struct {
-	User           nonEmpty       `once:"" help:"Only jobs of this tenant." placeholder:"NAME"`
+	User           nonEmpty       `once:"" help:"Only jobs of this user." placeholder:"NAME"`
 	Status         nonEmpty       `once:"" help:"Only jobs in this status: queued, completed or failed." placeholder:"STATUS"`
 	To             nonEmpty       `once:"" name:"target" help:"Only jobs for this target: its host, or its URL without a path." placeholder:"HOST[:PORT]"`
 	ResponseStatus nonEmpty       `once:"" help:"Only jobs whose latest response had this status, such as 401 or 4xx." placeholder:"CODE"`

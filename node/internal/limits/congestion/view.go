@@ -65,7 +65,8 @@ func (p *Plain) Explain() string {
 type Basis uint8
 
 const (
-	// Untried means that no limit is known, and the target has not yet responded to a ping, or to a call if it gets no pings.
+	// Untried means that no limit is known, and the target has not yet responded to a ping, or to a call if it
+	// gets no pings.
 	Untried Basis = iota
 	// PingsAlone means that no evidence has lately limited the calls, so the nodes need not coordinate.
 	PingsAlone
