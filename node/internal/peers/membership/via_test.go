@@ -86,5 +86,12 @@ func TestLoopbackBackendIsAnotherServerAtEachMachine(t *testing.T) {
 		if got := members.needsOwner(r, q); got != c.want {
 			t.Errorf("%s at %s: the start of an MCP session needs the owner: %v", c.backend, c.self, got)
 		}
+		r.Header.Del("Accept")
+		if got := members.needsOwner(r, q); got != c.want {
+			t.Errorf("%s at %s: a plain call needs the owner: %v", c.backend, c.self, got)
+		}
+		if q.Web = true; members.needsOwner(r, q) {
+			t.Errorf("%s at %s: a web request needs the owner", c.backend, c.self)
+		}
 	}
 }
