@@ -59,7 +59,7 @@ func (w *waiter) yields(o *outlook, now time.Time) bool {
 	if !mayYield || o.retryAt.Sub(now) > 2*pollInterval || !o.retryAt.Before(o.startBy) || !now.Before(o.startBy) {
 		return false
 	}
-	return w.service.cfg.Cluster.IsLimited(w.route.Name)
+	return w.service.cfg.Cluster.WaitsAtOwner(w.route.Name)
 }
 
 // discardReason returns the reason that ends the job of a call that has given up with err.

@@ -55,11 +55,17 @@ func (c *Cluster) needsOwner(r *http.Request, q *job.Request) bool {
 	case !q.Web && c.hasServerAtEachMember(q): // only a site's servers are expected to share their state
 		return true
 	}
-	return c.IsLimited(q.Route)
+	return c.isLimited(q.Route)
 }
 
-// IsLimited reports whether some member may know of a limit on a route's plain calls.
-func (c *Cluster) IsLimited(route string) bool {
+// WaitsAtOwner reports whether the plain calls of a route that wait here must move to their owner. They stay while the
+// node cannot choose one.
+func (c *Cluster) WaitsAtOwner(route string) bool {
+	return c.isLimited(route) && c.owners.Unsettled() == nil
+}
+
+// isLimited reports whether some member may know of a limit on a route's plain calls.
+func (c *Cluster) isLimited(route string) bool {
 	return !c.cfg.RouteOwners.PingsAlone(route, c.cfg.PlainBasis(route))
 }
 

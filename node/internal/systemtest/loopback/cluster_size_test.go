@@ -8,7 +8,9 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
 	"github.com/aquifer-fleet/aquifer/node/metrictest"
@@ -18,7 +20,10 @@ import (
 func TestSiteOutlastsValkeyAndAPeer(t *testing.T) {
 	t.Parallel()
 	w := newValkeyFixture(t)
-	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"page":1}`) }))
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		<-time.After(50 * time.Millisecond) // so that some pages wait for a slot
+		io.WriteString(w, `{"page":1}`)
+	}))
 	defer site.Close()
 	config := filepath.Join(t.TempDir(), "aquifer.yaml")
 	if err := os.WriteFile(config, fmt.Appendf(nil, "routes: {site: {urls: [%q], api: http, max_concurrent: 12}}", site.URL), 0o600); err != nil {
@@ -52,9 +57,15 @@ func TestSiteOutlastsValkeyAndAPeer(t *testing.T) {
 		until(t, "valkey has not responded", get("/ready"))
 		until(t, `"status":"ready"`, get("/ready?for=sites"))
 		until(t, "2", sharers)
-		if got := a.do(http.MethodGet, "/via/site/page", ""); got.code != http.StatusOK {
-			t.Errorf("a page got %d %s", got.code, got.body)
+		var pages sync.WaitGroup
+		for range 20 {
+			pages.Go(func() {
+				if got := a.do(http.MethodGet, "/via/site/page", ""); got.code != http.StatusOK {
+					t.Errorf("a page got %d %s", got.code, got.body)
+				}
+			})
 		}
+		pages.Wait()
 		if got := w.submit(a, "key", "/"); got.code != http.StatusServiceUnavailable {
 			t.Errorf("a job got %d %s", got.code, got.body)
 		}
