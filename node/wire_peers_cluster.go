@@ -219,7 +219,7 @@ func (w *peerWiring) plainBasis(route *routing.Route) congestion.Basis {
 	switch target := route.Target(); {
 	case route.HasKeys, route.HasRegions() && w.regions != nil, len(route.Users) > 0, !w.limits.policy.Unlimited(job.Lane{Target: target}.Host()):
 		return congestion.OtherLimit
-	case w.via.Load().IsThrottled(route):
+	case w.via.Load().IsThrottled(route): // a backend may state its limit only by rejecting calls
 		return congestion.OtherLimit
 	case route.Pool != "":
 		return w.pool.registry.Basis(route.Pool)

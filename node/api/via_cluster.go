@@ -63,7 +63,7 @@ func (v viaState) firstStep() viaStep {
 	}
 }
 
-// runVia runs a call here if it needs no owner, and otherwise where placeVia does.
+// runVia is placeVia, but keeps a call that needs no owner on this node, until a limit appears while it waits.
 func (h *handler) runVia(
 	w http.ResponseWriter, r *http.Request, route *routing.Route, s intake.Submission, transfer sink.Transfer,
 ) (got routes.Result, forwarded int, err error) {
@@ -72,8 +72,7 @@ func (h *handler) runVia(
 	got, forwarded, err = h.placeVia(w, r, route, s, transfer)
 	if got.Yields {
 		transfer.InPlaceOfOwner = false
-		unsent.restore(s.Request)
-		got.CarryWait(r.Header)
+		unsent.restore(r, s.Request, got)
 		got.Move(func() int {
 			got, forwarded, err = h.placeVia(w, r, route, s, transfer)
 			return forwarded
@@ -91,8 +90,9 @@ func keepUnsent(q *job.Request) unsentRequest {
 	return u
 }
 
-// restore resets a request that is Movable, and so has its body.
-func (u *unsentRequest) restore(q *job.Request) {
+// restore prepares a call that has yielded for its owner. That may be this node, which then submits q again.
+func (u *unsentRequest) restore(r *http.Request, q *job.Request, yielded routes.Result) {
+	yielded.CarryWait(r.Header)
 	u.Body = q.Body
 	*q = job.Request(*u)
 	routing.Attach(q) // the discarded job may still hold its payload under the old key

@@ -40,8 +40,7 @@ func (h *handler) placeWeb(
 		return status
 	case got.Yields:
 		t.InPlaceOfOwner = false
-		unsent.restore(q)
-		got.CarryWait(r.Header)
+		unsent.restore(r, q, got)
 		return got.Move(func() int { return h.placeWeb(w, r, route, q, t) })
 	case !fault.Is(err, fault.Draining):
 		setJobID(w.Header(), got.ID)

@@ -85,7 +85,7 @@ func (w *waiter) record(a worker.Answer, r *rejection, now time.Time) {
 	w.atBackend += now.Sub(w.began)
 	w.member = a.Member
 	if r != nil && !w.call.AtPort { // a site's limits on single visitors are no reason to give it one sender
-		w.list.throttledAt = a.RetryAt
+		w.list.throttledUntil = a.RetryAt
 	}
 	if overtaken {
 		w.progress.overtaken++

@@ -75,9 +75,7 @@ func ClientOf(w http.ResponseWriter, r *http.Request) Client {
 		c.Retry = c.Retry || awsRetry.MatchString(r.Header.Get("Amz-Sdk-Request"))
 	}
 	c.AtPort = forwarded.In(r.Header)
-	if !c.AtPort { // such a call never yields, and a visitor must not distort the site's figures
-		c.waited = carriedWait(r.Header)
-	}
+	c.waited = carriedWait(r.Header)
 	c.WebSocket = httpcopy.IsWebSocket(r.Header)
 	switch {
 	case c.WebSocket: // a handshake must get no interim response

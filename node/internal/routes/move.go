@@ -52,14 +52,18 @@ var errYields error = &fault.Error{
 	Kind: fault.Unavailable, RetryAfter: time.Second, Detail: "the node cannot pass the call on to its owner",
 }
 
+// mayHaveYielded reports whether a call is of the kind that can move to its owner. c may be nil.
+func mayHaveYielded(c *job.Call) bool { return c.IsPlain() && !c.AtPort }
+
 // yields reports whether a call must move to its owner. Each node that kept its calls would apply the whole limit, or
 // search for it on its own. A rejected call stays until its retry is nearly due.
 func (w *waiter) yields(o *outlook, now time.Time) bool {
-	mayYield := w.client.Transfer.InPlaceOfOwner && !w.call.AtPort
-	if !mayYield || o.retryAt.Sub(now) > 2*pollInterval || !o.retryAt.Before(o.startBy) || !now.Before(o.startBy) {
+	if !w.client.Transfer.InPlaceOfOwner || w.call.AtPort {
 		return false
 	}
-	return w.service.cfg.Cluster.WaitsAtOwner(w.route.Name)
+	nearlyDue := o.retryAt.Sub(now) <= 2*pollInterval
+	inTime := o.retryAt.Before(o.startBy) && now.Before(o.startBy) // else the client gets this node's last rejection
+	return nearlyDue && inTime && w.service.cfg.Cluster.WaitsAtOwner(w.route.Name)
 }
 
 // discardReason returns the reason that ends the job of a call that has given up with err.

@@ -76,8 +76,10 @@ type progress struct {
 // newWaiter returns the waiter of a request that is about to be submitted, and notes in the request how long its client waits.
 // The waiter of an asynchronous request joins no waitlist.
 func (s *Service) newWaiter(route *routing.Route, client Client, q *job.Request) *waiter {
-	w := &waiter{service: s, route: route, client: client, async: !q.Relayed, attached: q.Attached}
-	w.arrived = time.Now().Add(-client.waited)
+	w := &waiter{service: s, route: route, client: client, async: !q.Relayed, attached: q.Attached, arrived: time.Now()}
+	if mayHaveYielded(q.Call) { // a client could claim a wait too, and must not advance a model call with it
+		w.arrived = w.arrived.Add(-client.waited)
+	}
 	if w.async {
 		return w
 	}

@@ -30,8 +30,8 @@ type waitlist struct {
 	orphans   map[routing.Fingerprint][]*waiter // oldest first
 	unclaimed map[job.Lane]int                  // the number of orphans that were suspended while they waited
 	sessions  issuers.Table                     // the MCP sessions that are known to exist
-	// throttledAt is when the target last signalled overload to a call, or until when it asked the call to wait.
-	throttledAt time.Time
+	// throttledUntil is when the retry of the call that the target has rejected last is due.
+	throttledUntil time.Time
 }
 
 // IsThrottled reports whether a route's target has lately rejected one of this node's calls for overload.
@@ -39,7 +39,7 @@ func (s *Service) IsThrottled(route *routing.Route) bool {
 	l := s.waitlists.of(cmp.Or(route.URL, route.Pool))
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return !l.throttledAt.IsZero() && time.Since(l.throttledAt) < throttledMemory
+	return !l.throttledUntil.IsZero() && time.Since(l.throttledUntil) < throttledMemory
 }
 
 // history holds the waiting calls with one API key and model, and how long the recent ones took.

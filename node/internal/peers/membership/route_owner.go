@@ -27,8 +27,8 @@ func (c *Cluster) routeKey(route string) string {
 	return ""
 }
 
-// SendsItself reports whether this node sends a client's plain call to the backend, in place of its owner. No repeat
-// may be able to name the call.
+// SendsItself reports whether this node sends a client's plain call to the backend, in place of its owner. The caller
+// must not ask about a call that a repeat can join, because the repeat would look for it at the owner.
 func (c *Cluster) SendsItself(r *http.Request, q *job.Request) bool {
 	if q.Web && !cluster.Forwarded(r.Context()) && c.servesSitesAlone() {
 		return true
