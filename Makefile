@@ -25,10 +25,10 @@ APIDIFF := .tools/apidiff-$(APIDIFF_VERSION)
 GOTESTSUM_VERSION := v1.13.0
 GOTESTSUM := .tools/gotestsum-$(GOTESTSUM_VERSION)
 
-# RELEASED is the commit of the last release, v0.11.0, and EARLIER lists those before it: v0.1.0 to v0.10.0.
+# RELEASED is the commit of the last release, v0.12.0, and EARLIER lists those before it: v0.1.0 to v0.11.0.
 # make compat compares the exported Go API with each. SHORT=1 compares with the last, which is compatible with the others.
-RELEASED := fe66ecf2
-EARLIER  := 9262bc6 18ecc2a 6f613e6 30aba5d7 789af228 5f2e8d3f 0ca3f6f6 12d6c1ef b6789f12 0b7effd3
+RELEASED := 5a117c77
+EARLIER  := 9262bc6 18ecc2a 6f613e6 30aba5d7 789af228 5f2e8d3f 0ca3f6f6 12d6c1ef b6789f12 0b7effd3 fe66ecf2
 RELEASED_NODE := .tools/aquifer-$(RELEASED)
 
 # Fuzzing runs for a fixed time with LONG=1. Otherwise it runs a fixed number of inputs, so a slow machine covers as much.
