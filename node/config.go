@@ -125,6 +125,8 @@ type Config struct {
 	storeRetrySet bool `env:"-"`
 	// connectRateSet does the same for WebSocket.ConnectRPS.
 	connectRateSet bool `env:"-"`
+	// egressSet does the same for Egress.
+	egressSet bool `env:"-"`
 	// sslCertFile and sslCertDir are SSL_CERT_FILE and SSL_CERT_DIR, which Go defines.
 	sslCertFile, sslCertDir string `env:"-"`
 }
@@ -182,6 +184,9 @@ func (c *Config) hasShutdownTimeout() bool {
 	const defaultSeconds = 30
 	return c.shutdownTimeoutSet || c.ShutdownTimeoutSeconds != defaultSeconds
 }
+
+// hasEgress reports whether the environment or the program has set Egress.
+func (c *Config) hasEgress() bool { return c.egressSet || c.Egress != "any" }
 
 // hasSocketLimit reports whether the environment or the program has set WebSocket.MaxClientConnections.
 func (c *Config) hasSocketLimit() bool {

@@ -157,6 +157,7 @@ const (
 	connectRateVariable       = "AQUIFER_WS_CONNECT_RPS"
 	completedTTLVariable      = "AQUIFER_COMPLETED_TTL_SECONDS"
 	failedTTLVariable         = "AQUIFER_FAILED_TTL_SECONDS"
+	egressVariable            = "AQUIFER_EGRESS"
 )
 
 // complete fills in the defaults that depend on other variables or on the machine.
@@ -170,6 +171,7 @@ func (c *Config) complete(vars map[string]string, hostname string) {
 	c.storeRetrySet = vars[storeRetryVariable] != ""
 	c.connectRateSet = vars[connectRateVariable] != ""
 	c.completedTTLSet, c.failedTTLSet = vars[completedTTLVariable] != "", vars[failedTTLVariable] != ""
+	c.egressSet = vars[egressVariable] != ""
 	c.sslCertFile = vars["SSL_CERT_FILE"]
 	c.sslCertDir = vars["SSL_CERT_DIR"]
 	c.Cluster.addSpareSecret()
@@ -234,9 +236,10 @@ func (c *Config) Print(w io.Writer) error {
 		connectRateVariable:       c.connectRate() == 0,
 		completedTTLVariable:      !c.hasCompletedTTL(),
 		failedTTLVariable:         !c.hasFailedTTL(),
+		egressVariable:            !c.hasEgress(),
 	} {
 		if unset {
-			text = strings.Replace(text, "\n"+name, "\n# "+name, 1)
+			text = strings.Replace(text, "\n"+name+"=", "\n# "+name+"=", 1)
 		}
 	}
 	_, err := io.WriteString(w, text+c.file().String())
