@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 // State is a member's lifecycle state.
@@ -71,7 +73,7 @@ func ParseAddress(s string) (string, error) {
 	}
 	u, err := url.Parse(s)
 	if err != nil {
-		return "", fmt.Errorf("node address must be a URL, got %q", redactUserinfo(s))
+		return "", fmt.Errorf("node address must be a URL, got %q", display.URL(s))
 	}
 	host := strings.ToLower(u.Hostname())
 	if ip, err := netip.ParseAddr(u.Hostname()); err == nil { // keeps the case of an IPv6 zone
@@ -80,11 +82,11 @@ func ParseAddress(s string) (string, error) {
 	port, errPort := strconv.ParseUint(u.Port(), 10, 16)
 	switch {
 	case u.Scheme != "http" && u.Scheme != "https":
-		return "", fmt.Errorf("node address must begin with http:// or https://, got %q", redactUserinfo(s))
+		return "", fmt.Errorf("node address must begin with http:// or https://, got %q", display.URL(s))
 	case host == "":
-		return "", fmt.Errorf("node address must have a host, got %q", redactUserinfo(s))
+		return "", fmt.Errorf("node address must have a host, got %q", display.URL(s))
 	case u.User != nil || u.Path != "" && u.Path != "/" || u.RawQuery != "" || u.ForceQuery || u.Fragment != "":
-		return "", fmt.Errorf("node address must contain only a scheme, host and port, got %q", redactUserinfo(s))
+		return "", fmt.Errorf("node address must contain only a scheme, host and port, got %q", display.URL(s))
 	case u.Port() == "" && strings.HasSuffix(u.Host, ":"), u.Port() != "" && (errPort != nil || port == 0):
 		return "", fmt.Errorf("node address must have a port from 1 to 65535, or none, got %q", s)
 	case !Callable(host):
@@ -114,19 +116,6 @@ func hostPort(scheme, host string, port uint64) string {
 		return host
 	}
 	return host + ":" + strconv.FormatUint(port, 10)
-}
-
-// redactUserinfo hides everything before the host of an address, because that part may contain a password.
-func redactUserinfo(address string) string {
-	at := strings.LastIndexByte(address, '@')
-	if at < 0 {
-		return address
-	}
-	scheme, _, ok := strings.Cut(address[:at], "://")
-	if !ok {
-		return "..." + address[at:]
-	}
-	return scheme + "://..." + address[at:]
 }
 
 // Check returns an error if the member is invalid. Providers check every remote member before they add it to a roster.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 // Static is a View with a fixed, configured member list. It does not notice when another member dies or drains; a Forwarder
@@ -73,11 +75,15 @@ func ParseMembers(list string) ([]Member, error) {
 			err = fmt.Errorf("the address %s is already used by %s", m.Address, at[m.Address])
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("member %q: %w", redactUserinfo(entry), err))
+			errs = append(errs, fmt.Errorf("member %q: %w", display.URL(entry), err))
 			continue
 		}
 		seen[m.ID], at[m.Address] = true, m.ID
 		members = append(members, m)
+	}
+	if errs != nil && strings.Contains(list, "@") { // a comma or an = may have split a password
+		return members, fmt.Errorf("each member must be id=http://host:port, without credentials and with its own id and address, got %q",
+			display.URL(list))
 	}
 	return members, errors.Join(errs...)
 }

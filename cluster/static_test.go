@@ -95,10 +95,6 @@ func TestParseMembersReportsEveryError(t *testing.T) {
 		"a=ftp://a":                            "http:// or https://",
 		"a=http://":                            "must have a host",
 		"a=http://:80":                         "must have a host",
-		"a=http://u:secret@a":                  "only a scheme, host and port",
-		"a=http://u:secret@a:port":             "must be a URL",
-		"a=ftp://u:secret@a":                   "http:// or https://",
-		"u:secret@a":                           "id=http://host:port",
 		"a=http://a/path":                      "only a scheme, host and port",
 		"a=http://a?":                          "only a scheme, host and port",
 		"a=http://a#x":                         "only a scheme, host and port",
@@ -111,9 +107,6 @@ func TestParseMembersReportsEveryError(t *testing.T) {
 		got, err := cluster.ParseMembers("x=http://x," + entry + ",bad")
 		if err == nil || !strings.Contains(err.Error(), rule) || !strings.Contains(err.Error(), `member "bad"`) {
 			t.Errorf("%.40s: got %v, want both faults", entry, err)
-		}
-		if err != nil && strings.Contains(err.Error(), "secret") {
-			t.Errorf("%s: %v", entry, err)
 		}
 		if len(got) != 1 {
 			t.Errorf("%.40s: took %+v", entry, got)
@@ -136,4 +129,13 @@ func FuzzParseMembers(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestParseMembersShowsNoPassword(t *testing.T) {
+	for _, entry := range []string{"a=http://u:secret@a", "a=ftp://u:secret@a:port", "u:secret@a", "a=http://u:secret,x@a", "http://u:secret=@a"} {
+		_, err := cluster.ParseMembers("x=http://x," + entry)
+		if err == nil || !strings.Contains(err.Error(), "id=http://host:port") || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: %v", entry, err)
+		}
+	}
 }

@@ -41,7 +41,7 @@ func TestClusterConfigProblems(t *testing.T) {
 		},
 		{
 			withValkey, "AQUIFER_CLUSTER_VALKEY_URL=http://v",
-			`the Valkey URL must begin with redis://, rediss://, valkey:// or valkeys://, got "http"`,
+			`the Valkey URL must begin with redis://, rediss://, valkey:// or valkeys://, got "http://v"`,
 		},
 	} {
 		checkRejected(t, tt.says, "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ID=a", "AQUIFER_CLUSTER_SELF_ADDR=http://a:8080", tt.provider, tt.setting)
@@ -98,11 +98,11 @@ func TestRemoteConfigProblems(t *testing.T) {
 		},
 		{
 			[]string{keys, "AQUIFER_VALKEY_URL=http://user:secret@valkey.example"},
-			`the Valkey URL must begin with redis://, rediss://, valkey:// or valkeys://, got "http"`,
+			`the Valkey URL must begin with redis://, rediss://, valkey:// or valkeys://, got "http://[redacted]@valkey.example"`,
 		},
 		{
 			[]string{keys, "AQUIFER_VALKEY_URL=valkey://user:s%zecret@valkey.example"},
-			"the Valkey URL cannot be read; write special characters of a password as %XX",
+			"the Valkey URL cannot be read; percent-encode the special characters of a password, such as / as %2F",
 		},
 		{[]string{"AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS=0"}, `must be a whole number, 1 to 10000, got "0"`},
 		{[]string{"AQUIFER_REMOTE_IDEMPOTENCY_TTL_SECONDS=0"}, `must be a whole number, 1 to 31536000, got "0"`},

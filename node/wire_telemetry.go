@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
@@ -49,10 +50,12 @@ func (p *telemetryParts) traceRoutes(table []mux.Route) {
 }
 
 // withLoadHeaders adds the node's load to every response but that of GET /ready?for=sites, because measuring it can block on the disk.
+// A peer gets none either: it may relay the response to a visitor at a route's port.
 func (p *telemetryParts) withLoadHeaders(next http.Handler) http.Handler {
 	reporting := p.load.Handler(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/ready" && r.URL.Query().Get("for") == "sites" {
+		fromPeer := r.Header["X-Aquifer-Peer"] != nil || strings.HasPrefix(r.URL.Path, hop.Prefix)
+		if fromPeer || r.URL.Path == "/ready" && r.URL.Query().Get("for") == "sites" {
 			next.ServeHTTP(w, r)
 			return
 		}

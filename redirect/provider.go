@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 // Region is a region as a Provider reports it.
@@ -30,11 +31,14 @@ func (s Static) Regions(context.Context) ([]Region, error) { return s, nil }
 
 // ParseStatic parses entries of the form name=URL. A name may be repeated to list several nodes of a region.
 func ParseStatic(entries []string) (Static, error) {
+	if list := strings.Join(entries, ","); strings.Contains(list, "@") { // a comma or an = may have split a password
+		return nil, fmt.Errorf("an entry must have the form region=URL, without credentials, got %q", display.URL(list))
+	}
 	var s Static
 	for _, entry := range entries {
 		name, address, ok := strings.Cut(entry, "=")
 		if !ok {
-			return nil, fmt.Errorf("an entry must have the form region=URL, got %q", entry)
+			return nil, fmt.Errorf("an entry must have the form region=URL, got %q", display.URL(entry))
 		}
 		if err := CheckName(name); err != nil {
 			return nil, err
@@ -56,7 +60,7 @@ func ParseStatic(entries []string) (Static, error) {
 func CheckName(name string) error {
 	const maxLabel = 63
 	if name == "" || len(name) > maxLabel || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
-		return fmt.Errorf("a region name must be 1 to 63 lower-case letters, digits or hyphens, got %q", name)
+		return fmt.Errorf("a region name must be 1 to 63 lower-case letters, digits or hyphens, got %q", display.Value(name))
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -159,7 +160,7 @@ func ParseUpstream(raw string) (*url.URL, error) {
 		return nil, errors.New(rule + ", got one that cannot be parsed")
 	}
 	if u.Scheme != "ws" && u.Scheme != "wss" || u.Hostname() == "" {
-		return nil, fmt.Errorf("%s, got the scheme %.16q and the host %.128q", rule, u.Scheme, u.Host)
+		return nil, fmt.Errorf("%s, got %.128q", rule, display.URL(raw))
 	}
 	return u, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 // DefaultPort is the default UDP and TCP port for gossip.
@@ -99,6 +100,9 @@ func ParseJoin(list string) ([]string, error) {
 			errs = append(errs, err)
 		}
 	}
+	if strings.Contains(list, "@") { // a separator may have split a password
+		return nil, fmt.Errorf("address must be host or host:port, got %q", display.URL(list))
+	}
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
 	}
@@ -123,12 +127,12 @@ func parseEndpoint(s string) (endpoint, error) {
 	if found {
 		var err error
 		if host, number, err = net.SplitHostPort(s); err != nil {
-			return endpoint{}, fmt.Errorf("address must be host or host:port, got %q", s)
+			return endpoint{}, fmt.Errorf("address must be host or host:port, got %q", display.Value(s))
 		}
 	}
 	port, err := strconv.ParseUint(number, 10, 16)
 	if host == "" || strings.ContainsAny(host, "/@ ") || found && (err != nil || port == 0) {
-		return endpoint{}, fmt.Errorf("address must be host or host:port, got %q", s)
+		return endpoint{}, fmt.Errorf("address must be host or host:port, got %q", display.Value(s))
 	}
 	return endpoint{host, uint16(port)}, nil
 }

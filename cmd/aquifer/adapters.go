@@ -1,6 +1,7 @@
 package main
 
 import (
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/a2a"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
@@ -30,7 +31,7 @@ type mcpCommand struct {
 func (c mcpCommand) Run(p *process) error {
 	remote, err := nodeFlags(c).client(p)
 	if err != nil {
-		return fail(exitUsage, "--server or %s must be the http or https address of a node, got %q", serverVar, c.Server)
+		return fail(exitUsage, "--server or %s must be the http or https address of a node, got %q", serverVar, display.URL(c.Server))
 	}
 	bridge := mcp.Stdio(p.stdin, p.stdout)
 	if _, err := bridge.Attach(adapter.Host{Client: remote}); err != nil {

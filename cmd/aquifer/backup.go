@@ -44,9 +44,9 @@ func (c *backupCommand) download(ctx context.Context, node *client.Client, w, st
 	body, err := node.Backup(ctx)
 	switch {
 	case fault.Is(err, fault.Conflict):
-		return m, fail(exitTryLater, "another backup of the node at %s is running; try again when it has ended", c.Server)
+		return m, fail(exitTryLater, "another backup of the node at %s is running; try again when it has ended", c.shown())
 	case errors.Is(err, client.ErrForeign):
-		return m, fail(exitUsage, "the server at %s is not an Aquifer node, or is too old for backups: %w", c.Server, err)
+		return m, fail(exitUsage, "the server at %s is not an Aquifer node, or is too old for backups: %w", c.shown(), err)
 	case err != nil:
 		return m, c.explain(err)
 	}

@@ -99,7 +99,7 @@ func printPlan(w io.Writer, p batchrun.Plan) error {
 	var text string
 	if p.First != nil {
 		_ = p.First.Indent(jsontext.WithIndent("  ")) // it is valid
-		text = fmt.Sprintf("POST %s\n%s\n", p.Endpoint, p.First)
+		text = fmt.Sprintf("POST %s\n%s\n", printable(p.Endpoint), escapeUnprintable(p.First))
 	}
 	text += fmt.Sprintf("%s to send, %d from earlier runs, about %d input tokens", plural(p.Lines, "line"), p.Reused, p.InputTokens)
 	if p.Unlimited {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/batchrun"
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/runner"
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
@@ -45,7 +46,7 @@ func (c *batchCommand) checkNodeFlags() error {
 	}
 	base := string(c.Temporary.BaseURL)
 	if u, err := url.Parse(base); base != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
-		return fail(exitUsage, "--base-url must be an http or https URL, such as http://localhost:8000/v1, got %q", base)
+		return fail(exitUsage, "--base-url must be an http or https URL, such as http://localhost:8000/v1, got %q", display.URL(base))
 	}
 	return nil
 }

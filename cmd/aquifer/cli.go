@@ -3,10 +3,11 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
+	"strings"
 
 	"github.com/alecthomas/kong"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -77,7 +78,7 @@ func run(p *process) exitCode {
 	case handled:
 		return exitDone
 	case err != nil:
-		return reportUsage(p.stderr, err)
+		return reportUsage(p, err)
 	}
 	if err := checkRepeatedFlags(ctx); err != nil {
 		return report(p.stderr, err)
@@ -130,12 +131,16 @@ func normalizeArgs(args []string) []string {
 }
 
 // reportUsage prints a usage error and points to the help of the selected command.
-func reportUsage(stderr io.Writer, err error) exitCode {
+func reportUsage(p *process, err error) exitCode {
 	command := "aquifer"
 	var parse *kong.ParseError
 	if errors.As(err, &parse) && parse.Context.Selected() != nil {
 		command = parse.Context.Selected().FullPath()
 	}
-	_, _ = fmt.Fprintf(stderr, "aquifer: %v\nSee %s --help.\n", err, command)
+	message := err.Error()
+	for _, arg := range p.args { // the parser quotes an unexpected one
+		message = strings.ReplaceAll(message, arg, display.Value(arg))
+	}
+	_, _ = fmt.Fprintf(p.stderr, "aquifer: %s\nSee %s --help.\n", display.Lines(message), command)
 	return exitUsage
 }

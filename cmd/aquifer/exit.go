@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 // exitCode is the exit status of the process.
@@ -59,7 +61,7 @@ func report(stderr io.Writer, err error) exitCode {
 		f = &exitError{code: exitFailed, err: err}
 	}
 	if f.err != nil {
-		_, _ = fmt.Fprintf(stderr, "aquifer: %v\n", err)
+		_, _ = fmt.Fprintf(stderr, "aquifer: %s\n", display.Lines(err.Error()))
 	}
 	return f.code
 }

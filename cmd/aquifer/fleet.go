@@ -25,7 +25,7 @@ func (c *fleetCommand) Run(p *process, node *client.Client) error {
 	health, err := node.FleetHealth(context.Background())
 	switch {
 	case errors.Is(err, client.ErrForeign):
-		return fail(exitFailed, "%s does not report the fleet's health; ask a node of v0.9.0 or later", c.url())
+		return fail(exitFailed, "%s does not report the fleet's health; ask a node of v0.9.0 or later", c.shown())
 	case err != nil:
 		return c.explain(err)
 	case c.JSON:

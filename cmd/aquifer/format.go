@@ -3,27 +3,16 @@ package main
 import (
 	"fmt"
 	"io"
-	"strconv"
-	"strings"
 	"time"
-	"unicode"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
-// printable escapes non-printable characters, so that untrusted text is safe to write to a terminal.
-func printable(s string) string {
-	var b strings.Builder
-	for _, r := range s { // bytes that are not UTF-8 become U+FFFD
-		if unicode.IsPrint(r) {
-			b.WriteRune(r)
-			continue
-		}
-		b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
-	}
-	return b.String()
-}
+// printable makes untrusted text safe to write to a terminal.
+func printable(s string) string { return display.Text(s) }
 
 // excerptRunes is the number of characters of a body that an excerpt shows.
 const excerptRunes = 120
@@ -72,6 +61,6 @@ func printJSON(w io.Writer, v any, options ...json.Options) error {
 	if err != nil {
 		return err
 	}
-	_, err = w.Write(append(raw, '\n'))
+	_, err = w.Write(append(escapeUnprintable(raw), '\n'))
 	return err
 }

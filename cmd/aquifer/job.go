@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
@@ -39,6 +40,9 @@ func (f *nonEmpty) UnmarshalText(text []byte) error {
 type nodeFlags struct {
 	Server string `env:"AQUIFER_SERVER" default:"http://localhost:8080" placeholder:"URL" help:"Address of the node (default: ${default})."`
 }
+
+// shown returns the node's address for a message.
+func (f nodeFlags) shown() string { return display.URL(f.Server) }
 
 // url returns the node's base URL.
 func (f nodeFlags) url() string {
@@ -73,11 +77,11 @@ func (f nodeFlags) explain(err error) error {
 		return explainRejection(rejection, err)
 	case errors.As(err, &network) && network.Op == "dial":
 		return fail(exitTryLater, "no node answers at %s: %w\nStart one with aquifer serve, or name another with --server or %s.",
-			f.Server, network.Err, serverVar)
+			f.shown(), network.Err, serverVar)
 	case errors.Is(err, client.ErrForeign):
-		return fail(exitUsage, "the server at %s is not an Aquifer node; name one with --server or %s: %w", f.Server, serverVar, err)
+		return fail(exitUsage, "the server at %s is not an Aquifer node; name one with --server or %s: %w", f.shown(), serverVar, err)
 	default:
-		return fmt.Errorf("the node at %s: %w", f.Server, err)
+		return fmt.Errorf("the node at %s: %w", f.shown(), err)
 	}
 }
 

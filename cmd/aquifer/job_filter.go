@@ -135,13 +135,13 @@ func (f nodeFlags) explainFilter(err error) error {
 		return fail(exitTryLater, "%s\nRun the command again later, or at that node with --server and --node.", printable(skipped.Error()))
 	}
 	if response, ok := errors.AsType[*client.Error](err); ok && response.Status == http.StatusMethodNotAllowed {
-		return fail(exitUsage, "the node at %s runs an older release, which cannot cancel jobs by filter", f.Server)
+		return fail(exitUsage, "the node at %s runs an older release, which cannot cancel jobs by filter", f.shown())
 	}
 	if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), `cluster, got "fleet"`) {
-		return fail(exitUsage, "the node at %s runs an older release, which has no --fleet for jobs; use an upgraded node", f.Server)
+		return fail(exitUsage, "the node at %s runs an older release, which has no --fleet for jobs; use an upgraded node", f.shown())
 	}
 	if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), `got "receiver"`) {
-		return fail(exitUsage, "the node at %s runs an older release, which cannot drop webhooks or select them by receiver", f.Server)
+		return fail(exitUsage, "the node at %s runs an older release, which cannot drop webhooks or select them by receiver", f.shown())
 	}
 	return f.explain(err)
 }
@@ -149,7 +149,7 @@ func (f nodeFlags) explainFilter(err error) error {
 // explainWebhooks is explainFilter for a route about webhooks, which an older release lacks.
 func (f nodeFlags) explainWebhooks(err error) error {
 	if errors.Is(err, client.ErrForeign) {
-		return fail(exitUsage, "the server at %s runs an older release without this command, or is not an Aquifer node: %w", f.Server, err)
+		return fail(exitUsage, "the server at %s runs an older release without this command, or is not an Aquifer node: %w", f.shown(), err)
 	}
 	return f.explainFilter(err)
 }

@@ -53,7 +53,7 @@ func printBody(w io.Writer, j client.Job) error {
 func formatJob(j client.Job) string {
 	var b strings.Builder
 	row := func(name, format string, args ...any) {
-		fmt.Fprintf(&b, "%-9s %s\n", name, strings.TrimRight(fmt.Sprintf(format, args...), " "))
+		fmt.Fprintf(&b, "%-9s %s\n", name, printable(strings.TrimRight(fmt.Sprintf(format, args...), " ")))
 	}
 	row("job", "%s", j.JobID)
 	row("status", "%s %s", formatStatus(j), formatReason(j.Reason))
@@ -61,15 +61,15 @@ func formatJob(j client.Job) string {
 		row("took", "%s", formatProgress(j.Progress))
 	}
 	row("call", "%s", formatRequest(j))
-	row("user", "%s", printable(j.UserID))
+	row("user", "%s", j.UserID)
 	if j.IdempotentKey != "" {
-		row("key", "%s", printable(j.IdempotentKey))
+		row("key", "%s", j.IdempotentKey)
 	}
 	if j.OrderKey != "" {
-		row("order key", "%s", printable(j.OrderKey))
+		row("order key", "%s", j.OrderKey)
 	}
 	if j.Priority != "" {
-		row("priority", "%s", printable(j.Priority))
+		row("priority", "%s", j.Priority)
 	}
 	row("created", "%s", formatDate(j.CreatedAt))
 	if j.ExecuteAfter != 0 {
@@ -95,9 +95,9 @@ func formatJob(j client.Job) string {
 		row("attempt", "%s", formatAttempt(a))
 	}
 	if r := j.Result; r != nil {
-		row("result", "status %d %s", r.ResponseStatus, printable(r.ContentType))
+		row("result", "status %d %s", r.ResponseStatus, r.ContentType)
 		for name, value := range r.Headers.All() {
-			row("header", "%s: %s", printable(name), printable(value))
+			row("header", "%s: %s", name, value)
 		}
 		row("body", "%s", formatBody(r))
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -60,10 +61,11 @@ func (c *submitCommand) Run(p *process, node *client.Client) error {
 		return err
 	}
 	for _, warning := range warningsAbout(s) {
-		_, _ = fmt.Fprintln(p.stderr, "warning:", warning)
+		_, _ = fmt.Fprintln(p.stderr, "warning:", printable(warning))
 	}
 	if path, ok := strings.CutPrefix(c.Job.Body, "@"); ok {
-		_, _ = fmt.Fprintf(p.stderr, "warning: --body sends the text %q; to send the file, use --body-file %s\n", c.Job.Body, printable(path))
+		_, _ = fmt.Fprintf(p.stderr, "warning: --body sends the text %q; to send the file, use --body-file %s\n", c.Job.Body,
+			display.ShellWord(path))
 	}
 	if c.Sync {
 		s.WithDurability = "sync"

@@ -56,7 +56,7 @@ func follow(w io.Writer, stream iter.Seq2[client.Event, error], asJSON bool, tar
 	case events.NameFailed:
 		return &exitError{code: exitJobFailed}
 	default:
-		return fmt.Errorf("the stream of the node at %s ended before the job did", target.Server)
+		return fmt.Errorf("the stream of the node at %s ended before the job did", target.shown())
 	}
 }
 
@@ -72,7 +72,8 @@ func printEvent(w io.Writer, e client.Event, asJSON bool) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(w, "%s  %-11s  %s\n", time.Now().Format("15:04:05.000"), printable(e.Name), describeEvent(data))
+	_, err = fmt.Fprintf(w, "%s  %-11s  %s\n", time.Now().Format("15:04:05.000"), printable(e.Name),
+		printable(describeEvent(data)))
 	return err
 }
 
@@ -86,7 +87,7 @@ func describeEvent(data any) string {
 	case events.DispatchingData:
 		return fmt.Sprintf("attempt %d", d.Attempt)
 	case events.RetryingData:
-		return fmt.Sprintf("attempt %d failed: %s; the next is due at %s", d.Attempt, printable(d.Reason), formatClock(d.RetryAt))
+		return fmt.Sprintf("attempt %d failed: %s; the next is due at %s", d.Attempt, d.Reason, formatClock(d.RetryAt))
 	case events.CompletedData:
 		return fmt.Sprintf("status %d, %s", d.ResponseStatus, excerpt(d.Body, d.BodyEncoding))
 	case events.FailedData:
@@ -94,9 +95,9 @@ func describeEvent(data any) string {
 	case events.GapData:
 		return fmt.Sprintf("events are missing here: %s", d.Reason)
 	case events.ReroutedData:
-		return "to region " + printable(d.Region)
+		return "to region " + d.Region
 	case events.ProxyFallbackData:
-		return "joins the queue: " + printable(d.Reason)
+		return "joins the queue: " + d.Reason
 	default:
 		return ""
 	}
@@ -111,7 +112,7 @@ func describePosition(d events.PositionData) string {
 }
 
 func describeFailure(d events.FailedData) string {
-	text := printable(d.Reason)
+	text := d.Reason
 	if d.Attempts > 0 {
 		text += fmt.Sprintf(", after %s", plural(d.Attempts, "attempt"))
 	}

@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node"
 )
 
@@ -59,7 +60,7 @@ func (c *proxyCommand) Run(p *process) error {
 func (c *proxyCommand) start(ctx context.Context, p *process, dir, apiPort string) (*loopback.Node, error) {
 	for _, server := range c.Servers {
 		if c.Listen.receives(ctx, server) {
-			return nil, fail(exitUsage, "%s is the proxy's own address; choose another port with --listen", server.url.Redacted())
+			return nil, fail(exitUsage, "%s is the proxy's own address; choose another port with --listen", display.URL(server.url.String()))
 		}
 	}
 	if c.LoginCookie != "" && !c.Replay {
@@ -146,7 +147,7 @@ func (c *proxyCommand) announce(ctx context.Context, p *process, n *loopback.Nod
 	bound, _ := n.RouteAddr(proxyRoute).(*net.TCPAddr)
 	fmt.Fprintf(p.stdout, "Proxying %s to:\n", c.Listen.url(bound.Port))
 	for i, server := range c.Servers {
-		fmt.Fprintf(p.stdout, "  %s  %s\n", server.url, results[i])
+		fmt.Fprintf(p.stdout, "  %s  %s\n", display.Value(server.url.String()), printable(results[i]))
 	}
 	fmt.Fprintf(p.stdout, "Console: %s/console/\n", n.URL)
 	if c.Replay {

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/url"
@@ -12,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 // serverURL is a server of aquifer proxy. The node checks it further.
@@ -27,7 +27,7 @@ func (s *serverURL) UnmarshalText(text []byte) (err error) {
 		address = "http://" + address
 	}
 	if s.url, err = url.Parse(address); err != nil {
-		return fmt.Errorf("must be a URL such as http://localhost:3000: %w", errors.Unwrap(err)) // the whole URL may hold a password
+		return fmt.Errorf("must be a URL such as http://localhost:3000, got %q", display.URL(string(text)))
 	}
 	return nil
 }

@@ -79,7 +79,7 @@ func TestProxyCommandNamesTheBadArgument(t *testing.T) {
 	for args, want := range map[string]string{
 		"ftp://" + server:                             "<url> must be an absolute http or https URL",
 		"http://ada:secret@" + server:                 "without credentials",
-		"http://ada:secret@localhost:x":               `invalid port ":x"`,
+		"http://ada:secret@localhost:x":               `got "http://[redacted]@localhost:x"`,
 		server + " " + server:                         "different URLs",
 		"--api rest " + server:                        "--api must be",
 		"--health-path up " + server:                  "--health-path must be a URL-encoded path",

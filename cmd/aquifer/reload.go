@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -50,7 +51,7 @@ func (c *reloadCommand) reloadFleet(p *process, node *client.Client) error {
 	r, err := send(context.Background())
 	switch {
 	case errors.Is(err, client.ErrForeign):
-		return fail(exitUsage, "the server at %s is not an Aquifer node, or runs an older release, which cannot reload other nodes", c.Server)
+		return fail(exitUsage, "the server at %s is not an Aquifer node, or runs an older release, which cannot reload other nodes", c.shown())
 	case err != nil:
 		return c.explain(err)
 	case c.JSON:
@@ -76,7 +77,7 @@ func printNodeReload(p *process, n client.NodeReload) {
 	}
 	name := cmp.Or(printable(strings.Join(parts, " in ")), "discovery")
 	if n.Error != "" {
-		fmt.Fprintf(p.stdout, "%s failed: %s\n", name, printableLines(n.Error))
+		fmt.Fprintf(p.stdout, "%s failed: %s\n", name, display.Lines(n.Error))
 	} else {
 		fmt.Fprintf(p.stdout, "%s reloaded: %s\n", name, printable(strings.Join(n.Sources, ", ")))
 	}
@@ -87,21 +88,13 @@ func printNodeReload(p *process, n client.NodeReload) {
 
 func (c *reloadCommand) explainReload(err error) error {
 	if errors.Is(err, client.ErrForeign) {
-		return fail(exitUsage, "the server at %s is not an Aquifer node, or runs an older release, which reloads only on SIGHUP", c.Server)
+		return fail(exitUsage, "the server at %s is not an Aquifer node, or runs an older release, which reloads only on SIGHUP", c.shown())
 	}
 	response, ok := errors.AsType[*client.Error](err)
 	if !ok || response.Status != http.StatusUnprocessableEntity {
 		return c.explain(err)
 	}
-	return fail(exitUsage, "%s", printableLines(response.Fault.Detail))
-}
-
-func printableLines(text string) string {
-	lines := strings.Split(text, "\n")
-	for i, line := range lines {
-		lines[i] = printable(line)
-	}
-	return strings.Join(lines, "\n")
+	return fail(exitUsage, "%s", response.Fault.Detail)
 }
 
 func (*reloadCommand) examples() string {

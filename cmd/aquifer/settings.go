@@ -117,7 +117,7 @@ func (c configCommand) Run(p *process) error {
 
 func warn(w io.Writer, warnings []node.Warning) {
 	for _, warning := range warnings {
-		_, _ = fmt.Fprintf(w, "aquifer: warning: %s: %s\n", warning.Name, warning.Text)
+		_, _ = fmt.Fprintf(w, "aquifer: warning: %s: %s\n", printable(warning.Name), printable(warning.Text))
 	}
 }
 

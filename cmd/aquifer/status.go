@@ -13,6 +13,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -51,7 +52,7 @@ func (c *statusCommand) Run(p *process, node *client.Client) error {
 	case c.JSON:
 		err = printJSON(p.stdout, s, jsontext.Multiline(true))
 	default:
-		_, err = io.WriteString(p.stdout, s.format(c.url()))
+		_, err = io.WriteString(p.stdout, s.format(display.URL(c.url())))
 	}
 	if err != nil || s.Stats.Time == 0 {
 		return err

@@ -12,6 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -136,7 +137,7 @@ func waitsLongAtDefaults(t client.Target) bool {
 // paceAdvice names both limits of a host, because raising one leaves the other in force.
 func paceAdvice(host string) string {
 	return "If the target allows it, raise rps and max_concurrent in the YAML file, or run:\n" +
-		"  aquifer targets limit " + printable(host) + " --rps N --max-concurrent N"
+		"  aquifer targets limit " + display.ShellWord(host) + " --rps N --max-concurrent N"
 }
 
 // unlimitedRPS is the rate that the node reports for a pool without a rate limit.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/didyoumean"
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -66,7 +67,8 @@ func warnIfHostRuns(p *process, remote *client.Client, scope, name string) {
 	host := job.Lane{Target: target}.Host()
 	list, _ := remote.TargetsIn(context.Background(), scope) // the list serves only this warning
 	if slices.ContainsFunc(list.Targets, func(t client.Target) bool { return t.Host == host }) {
-		fmt.Fprintf(p.stderr, "aquifer: warning: this URL stands only for the backend; write %s to include the jobs for its host\n", printable(host))
+		fmt.Fprintf(p.stderr, "aquifer: warning: this URL stands only for the backend; write %s to include the jobs for its host\n",
+			display.ShellWord(host))
 	}
 }
 
@@ -125,5 +127,5 @@ func warnIfUnused(p *process, remote *client.Client, scope, name, advice string)
 	if similar := cmp.Or(strings.Join(slices.Compact(otherPorts), " or "), didyoumean.Nearest(host, used)); similar != "" {
 		advice = "; did you mean " + printable(similar) + "?"
 	}
-	fmt.Fprintf(p.stderr, "aquifer: warning: found no recent job for %s%s\n", printable(name), advice)
+	fmt.Fprintf(p.stderr, "aquifer: warning: found no recent job for %s%s\n", printable(display.Value(name)), advice)
 }

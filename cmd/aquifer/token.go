@@ -108,7 +108,7 @@ func (c *tokenListCommand) Run(p *process) error {
 	table := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "NAME\tROLE\tID\tFILE")
 	for _, t := range tokens {
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s:%d\n", printable(cmp.Or(t.Name, "-")), t.Role, t.ID, t.File, t.Line)
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s:%d\n", printable(cmp.Or(t.Name, "-")), t.Role, t.ID, printable(t.File), t.Line)
 	}
 	return table.Flush()
 }

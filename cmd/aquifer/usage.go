@@ -48,6 +48,11 @@ func (c *usageCommand) Run(p *process, node *client.Client) error {
 	case c.JSON:
 		return printJSON(p.stdout, used, jsontext.Multiline(true))
 	case c.CSV:
+		for i := range used.Usage {
+			r := &used.Usage[i]
+			r.UserID = printable(r.UserID)
+			r.Model = printable(r.Model)
+		}
 		return usagewire.WriteCSV(p.stdout, used.Usage)
 	case len(used.Usage) == 0:
 		fmt.Fprintln(p.stderr, "No calls of routes match.")

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	wsclient "github.com/aquifer-fleet/aquifer/websocket/client"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
@@ -57,7 +58,7 @@ func (c *wsConnectCommand) Run(p *process) error {
 	go con.sendLines(ctx, p.stdin) // a blocked read ends only with the process
 	err = con.client.Run(ctx, con.handle)
 	if con.opened {
-		fmt.Fprintf(p.stderr, "resume with --session %s --after %s\n", printable(cfg.SessionID), con.client.Cursor())
+		fmt.Fprintf(p.stderr, "resume with --session %s --after %s\n", display.ShellWord(cfg.SessionID), con.client.Cursor())
 	}
 	return c.explain(err, len(con.client.Pending()))
 }
@@ -82,7 +83,7 @@ func (c *wsConnectCommand) config() (wsclient.Config, error) {
 	}
 	cfg.URL, err = url.JoinPath(strings.TrimSuffix(c.Target.url(), "/websocket"), "websocket")
 	if err != nil {
-		return cfg, fail(exitUsage, "--server or %s: %w", serverVar, err)
+		return cfg, fail(exitUsage, "--server or %s must be a URL, got %q", serverVar, c.Target.shown())
 	}
 	return cfg, nil
 }
@@ -96,7 +97,7 @@ func (c *wsConnectCommand) explain(err error, unrecorded int) error {
 		if rejected.Status == http.StatusUnauthorized {
 			return explainToken(rejected.Detail)
 		}
-		return fail(exitUsage, "the node at %s: %s", c.Target.Server, printable(rejected.Error()))
+		return fail(exitUsage, "the node at %s: %s", c.Target.shown(), printable(rejected.Error()))
 	}
 	if refused, ok := errors.AsType[*wsclient.RefusedError](err); ok {
 		return fmt.Errorf("%w\nPass the backend's credentials with --header", refused)

@@ -22,7 +22,7 @@ func (c *wsDeleteCommand) Run(p *process, node *client.Client) error {
 	}
 	err := node.DeleteTranscript(context.Background(), client.TranscriptQuery{SessionID: string(c.Session), Key: string(c.Key)})
 	if rejected, ok := errors.AsType[*client.Error](err); ok && rejected.Status == http.StatusMethodNotAllowed {
-		return fail(exitUsage, "the node at %s does not delete transcripts: it runs v0.8.0 or earlier", c.Server)
+		return fail(exitUsage, "the node at %s does not delete transcripts: it runs v0.8.0 or earlier", c.shown())
 	}
 	if err != nil {
 		return c.explain(err)

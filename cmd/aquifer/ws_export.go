@@ -11,6 +11,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
@@ -29,7 +30,7 @@ func (c *wsExportCommand) Run(p *process, node *client.Client) error {
 	query := client.TranscriptQuery{SessionID: string(c.Session), Key: string(c.Key), After: string(c.After)}
 	lines, err := node.Transcript(context.Background(), query)
 	if errors.Is(err, client.ErrForeign) {
-		return fail(exitUsage, "the server at %s does not export transcripts: it runs v0.2.0 or earlier, or is not a node", c.Server)
+		return fail(exitUsage, "the server at %s does not export transcripts: it runs v0.2.0 or earlier, or is not a node", c.shown())
 	}
 	if err != nil {
 		return c.explain(err)
@@ -58,7 +59,7 @@ func copyTranscript(out, notes io.Writer, from io.Reader) error {
 		}
 		switch line.Kind {
 		case "record":
-			resume = "\nContinue with --after " + printable(line.Cursor)
+			resume = "\nContinue with --after " + display.ShellWord(line.Cursor)
 		case "trimmed":
 			fmt.Fprintf(notes, "the transcript was trimmed: the export lacks %s\n", plural(int(line.Missing), "earlier record"))
 		case "error":

@@ -19,7 +19,7 @@ func printEnvelope(w io.Writer, e protocol.Envelope, asJSON bool) error {
 		e.Payload = payload.Bytes()
 	}
 	if asJSON {
-		_, err := w.Write(append(e.AppendJSON(nil), '\n'))
+		_, err := w.Write(append(escapeUnprintable(e.AppendJSON(nil)), '\n'))
 		return err
 	}
 	name := cmp.Or(string(e.State), string(e.Type))

@@ -17,6 +17,7 @@ import (
 	"github.com/a2aproject/a2a-go/v2/a2asrv"
 	sdklog "github.com/a2aproject/a2a-go/v2/log"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
 )
@@ -53,7 +54,7 @@ func (*agent) Name() string { return "a2a" }
 // Attach implements adapter.Adapter.
 func (a *agent) Attach(host adapter.Host) ([]adapter.Route, error) {
 	if _, err := url.Parse(a.config.PublicURL); err != nil {
-		return nil, fmt.Errorf("public URL: %w", err)
+		return nil, fmt.Errorf("the public URL must be valid, got %q", display.URL(a.config.PublicURL))
 	}
 	a.host = host
 	a.stopping, a.stop = context.WithCancel(context.Background())

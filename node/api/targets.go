@@ -13,6 +13,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
@@ -156,7 +157,10 @@ func httpURL(name string) (*url.URL, bool) {
 func targetHost(field, name string) (string, error) {
 	if u, ok := httpURL(name); ok {
 		if strings.Trim(u.Path, "/")+u.RawQuery != "" {
-			return "", fault.New(fault.Invalid, "%s selects a whole host, so it must be %s, got %q", field, u.Host, name)
+			if strings.Contains(name, "@") { // u.Host may be a part of a password
+				return "", fault.New(fault.Invalid, "%s must be a host, got %q", field, display.URL(name))
+			}
+			return "", fault.New(fault.Invalid, "%s selects a whole host, so it must be %s, got %q", field, u.Host, display.URL(name))
 		}
 		name = u.Host
 	}
@@ -167,7 +171,7 @@ func targetHost(field, name string) (string, error) {
 		return name, job.CheckPoolID("the pool's ID", id)
 	}
 	if !job.ValidHost(name) {
-		return "", fault.New(fault.Invalid, "%s must be host or host:port as in the URL, got %q", field, name)
+		return "", fault.New(fault.Invalid, "%s must be host or host:port as in the URL, got %q", field, display.Value(name))
 	}
 	return job.HostOf(name), nil
 }

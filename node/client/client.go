@@ -21,6 +21,8 @@ import (
 	"strings"
 
 	"github.com/go-json-experiment/json"
+
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 // Defaults of a Client.
@@ -51,11 +53,9 @@ type Client struct {
 // http.DefaultTransport.
 func New(baseURL string, transport http.RoundTripper) (*Client, error) {
 	u, err := url.Parse(baseURL)
-	if err != nil {
-		return nil, fmt.Errorf("base URL: %w", err)
-	}
-	if (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || u.RawQuery != "" || u.Fragment != "" {
-		return nil, fmt.Errorf("base URL must be http:// or https:// with a host and without a query, got %q", baseURL)
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || u.RawQuery != "" || u.Fragment != "" {
+		return nil, fmt.Errorf("base URL must be http:// or https:// with a host and without a query, got %q",
+			display.URL(baseURL))
 	}
 	if transport == nil {
 		transport = http.DefaultTransport

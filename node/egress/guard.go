@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 // Guard decides which hosts and addresses the node may connect to, as a defense against server-side request forgery (SSRF).
@@ -41,7 +43,7 @@ func (g *Guard) exempt(entry string) error {
 	host, err := parseHost(strings.Trim(entry, "[]"))
 	switch {
 	case err != nil:
-		return fmt.Errorf("egress exemption must be a CIDR, an address or a host name, got %q", entry)
+		return fmt.Errorf("egress exemption must be a CIDR, an address or a host name, got %q", display.Value(entry))
 	case host.addr.IsValid():
 		a := host.addr.WithZone("")
 		g.nets = append(g.nets, netip.PrefixFrom(a, a.BitLen()))

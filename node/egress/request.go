@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/sends"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/hangup"
@@ -107,7 +108,7 @@ func (r *Request) target() (*url.URL, error) {
 	u, err := url.Parse(r.URL)
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, fmt.Errorf("invalid URL %q", display.URL(r.URL))
 	case u.Scheme != "http" && u.Scheme != "https":
 		return nil, errScheme
 	case u.Host == "":

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -146,9 +147,9 @@ func check(h store.Handed, finished bool) error {
 	case r.PoolID != "" && !job.ValidPoolID(r.PoolID):
 		return fmt.Errorf("pool must be %s, got %.140q", job.PoolIDRule, r.PoolID)
 	case r.PoolID == "" && !validURL(r.URL):
-		return fmt.Errorf("url must be absolute http or https, got %q", job.RedactURL(r.URL))
+		return fmt.Errorf("url must be absolute http or https, got %q", display.URL(r.URL))
 	case (r.WebhookURL != "" || h.Webhook != job.Webhook{}) && !validURL(r.WebhookURL):
-		return fmt.Errorf("webhook_url must be absolute http or https, got %q", job.RedactURL(r.WebhookURL))
+		return fmt.Errorf("webhook_url must be absolute http or https, got %q", display.URL(r.WebhookURL))
 	case r.Scope > job.ScopeShared:
 		return fmt.Errorf("scope must be 0 or 1, got %d", r.Scope)
 	case h.Job.Deadline <= 0 || h.Job.CreatedAt < 0 || s.DueAt < 0 || h.Webhook.DueAt < 0:

@@ -4,10 +4,12 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 // Redacted is the placeholder that replaces a secret in output.
-const Redacted = "[redacted]"
+const Redacted = display.Redacted
 
 // Secret reports whether a header with this name usually holds a credential, such as Authorization, Cookie, X-Api-Key, X-Auth and
 // X-Hub-Signature. docs/operate/security.md has the rule.

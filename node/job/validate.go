@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
@@ -60,38 +61,30 @@ func checkURL(field, raw string, domains []string) error {
 	u, err := url.Parse(raw)
 	switch {
 	case err != nil:
-		return fault.New(fault.Invalid, "%s must be a URL, got %q", field, withoutCredentials(raw))
+		return fault.New(fault.Invalid, "%s must be a URL, got %q", field, shownPart(raw, raw))
 	case u.Scheme != "http" && u.Scheme != "https", u.Hostname() == "":
-		return fault.New(fault.Invalid, "%s must be an absolute http or https URL, got %q", field, withoutCredentials(raw))
+		return fault.New(fault.Invalid, "%s must be an absolute http or https URL, got %q", field, shownPart(raw, raw))
 	case u.User != nil:
-		return fault.New(fault.Invalid, "%s must not carry credentials, got %q", field, withoutCredentials(raw))
+		return fault.New(fault.Invalid, "%s must not carry credentials, got %q", field, shownPart(raw, raw))
 	case strings.ContainsFunc(u.RawQuery, isSpaceOrControl):
-		return fault.New(fault.Invalid, "%s must not have blanks in its query, got %q", field, RedactURL("?" + u.RawQuery)[1:])
+		return fault.New(fault.Invalid, "%s must not have blanks in its query, got %q", field, strings.TrimPrefix(shownPart(raw, "?"+u.RawQuery), "?"))
 	case len(u.Host) > maxHost:
 		return fault.New(fault.Invalid, "%s must have a host of at most %d characters, got %d", field, maxHost, len(u.Host))
 	case !validHost(u):
-		return fault.New(fault.Invalid, "%s must have a valid host and port in ASCII, got %q", field, u.Host)
+		return fault.New(fault.Invalid, "%s must have a valid host and port in ASCII, got %q", field, shownPart(raw, u.Host))
 	case !hostAllowed(u.Hostname(), domains):
-		return fault.New(fault.Invalid, "%s must have a host that this node allows, got %q", field, u.Hostname())
+		return fault.New(fault.Invalid, "%s must have a host that this node allows, got %q", field, shownPart(raw, u.Hostname()))
 	}
 	return nil
 }
 
-// withoutCredentials is RedactURL for an invalid URL. It also redacts up to the last "@", because the end of the user information
-// in a malformed URL is unknown.
-func withoutCredentials(raw string) string {
-	at := strings.LastIndexByte(raw, '@')
-	if at < 0 {
-		return RedactURL(raw)
+// shownPart returns a part of a rejected URL for its error. If the URL has an @, the part may belong to a password that
+// ended the host early, so shownPart returns the redacted URL instead.
+func shownPart(raw, part string) string {
+	if strings.Contains(raw, "@") {
+		return display.URL(raw)
 	}
-	start := 0
-	if scheme := strings.Index(raw[:at], "://"); scheme >= 0 {
-		start = scheme + len("://")
-	}
-	if strings.ContainsAny(raw[:at], "?#") { // the "@" may be inside a secret parameter
-		return raw[:start] + Redacted
-	}
-	return raw[:start] + Redacted + RedactURL(raw[at:])
+	return RedactURL(part)
 }
 
 // validPort reports whether port is a valid port number or empty, which means the scheme's default.

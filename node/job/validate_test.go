@@ -59,6 +59,7 @@ func TestCredentialsInURLAreRejected(t *testing.T) {
 	for raw, want := range map[string]string{
 		"http://user:hunter2@api example/": "url must be a URL, got \"http://[redacted]@api example/\"",
 		"http://user:hunter2/@api.example": "url must be a URL, got \"http://[redacted]@api.example\"",
+		"http://user:99999/2@api.example":  "url must have a valid host and port in ASCII, got \"http://[redacted]@api.example\"",
 		"ftp://user:hunter2@api.example/":  "url must be an absolute http or https URL, got \"ftp://[redacted]@api.example/\"",
 		"user:hunter2@api.example/":        "url must be an absolute http or https URL, got \"[redacted]@api.example/\"",
 	} {

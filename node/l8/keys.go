@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/l8crypto"
 )
 
@@ -78,7 +79,7 @@ func (f *keyFetcher) refresh(ctx context.Context) error {
 	for i, url := range f.urls {
 		wg.Go(func() {
 			if key, err := f.fetch(ctx, url); err != nil {
-				errs[i] = fmt.Errorf("%s: %w", url, err)
+				errs[i] = fmt.Errorf("%s: %w", display.URL(url), err)
 			} else {
 				keys[i] = key
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/superfly/fly-go/flaps"
 	"github.com/superfly/fly-go/tokens"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
@@ -47,7 +48,7 @@ type Machines struct {
 func NewMachines(c MachinesConfig) (*Machines, error) {
 	base, err := url.Parse(cmp.Or(c.APIURL, DefaultAPIURL))
 	if err != nil {
-		return nil, fmt.Errorf("URL of the Machines API: %w", err)
+		return nil, fmt.Errorf("the Machines API must have a valid URL, got %q", display.URL(c.APIURL))
 	}
 	client, err := flaps.NewWithOptions(context.Background(), flaps.NewClientOpts{
 		UserAgent: "aquifer", Tokens: tokens.Parse(c.Token), Transport: rebase{base, c.Transport},

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
@@ -115,7 +116,7 @@ func (c Config) handshakeHeader() (http.Header, error) {
 func parseEndpoint(raw string) (*url.URL, error) {
 	u, err := url.Parse(raw)
 	if err != nil || u.Host == "" || !slices.Contains([]string{"ws", "wss", "http", "https"}, u.Scheme) {
-		return nil, fmt.Errorf("the node's URL must be an absolute ws, wss, http or https URL, got %q", raw)
+		return nil, fmt.Errorf("the node's URL must be an absolute ws, wss, http or https URL, got %q", display.URL(raw))
 	}
 	if u.Path == "" || u.Path == "/" {
 		u.Path = "/websocket"

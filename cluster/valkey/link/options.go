@@ -17,6 +17,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/internal/cafile"
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 const (
@@ -78,23 +79,34 @@ func (t Target) options() (valkey.ClientOption, error) {
 	return o, nil
 }
 
-func parse(rawURL string) (o valkey.ClientOption, err error) {
+// errUnreadable replaces the errors that might quote a part of a password.
+var errUnreadable = errors.New("the Valkey URL cannot be read; percent-encode the special characters of a password, such as / as %2F")
+
+func parse(rawURL string) (valkey.ClientOption, error) {
 	u, err := url.Parse(rawURL)
-	if err != nil { // err quotes the URL, including the password
-		return o, errors.New("the Valkey URL cannot be read; write special characters of a password as %XX")
+	if err != nil {
+		return valkey.ClientOption{}, errUnreadable
 	}
+	if !slices.Contains([]string{"redis", "rediss", "valkey", "valkeys"}, u.Scheme) {
+		return valkey.ClientOption{}, fmt.Errorf("the Valkey URL must begin with redis://, rediss://, valkey:// or valkeys://, got %q",
+			display.URL(rawURL))
+	}
+	o, err := optionsOf(u)
+	if err != nil && strings.Contains(u.Opaque+u.Path+u.RawQuery+u.Fragment, "@") { // a password has ended the host early
+		return o, errUnreadable
+	}
+	return o, err
+}
+
+func optionsOf(u *url.URL) (o valkey.ClientOption, err error) {
 	o = valkey.ClientOption{
 		Dialer:             net.Dialer{Timeout: ioTimeout, KeepAlive: keepAlive},
 		PipelineMultiplex:  -1, // one connection
 		ReadBufferEachConn: bufferSize, WriteBufferEachConn: bufferSize,
 		DisableCache: true,
 	}
-	switch u.Scheme {
-	case "redis", "valkey":
-	case "rediss", "valkeys":
+	if u.Scheme == "rediss" || u.Scheme == "valkeys" {
 		o.TLSConfig = &tls.Config{MinVersion: tls.VersionTLS12}
-	default:
-		return o, fmt.Errorf("the Valkey URL must begin with redis://, rediss://, valkey:// or valkeys://, got %q", u.Scheme)
 	}
 	o.Username = u.User.Username()
 	o.Password, _ = u.User.Password()
@@ -129,6 +141,9 @@ func checkParams(q url.Values) error {
 	names := []string{"addr", "master_set", "sentinel_password", "sentinel_user"}
 	for name, values := range q {
 		if !slices.Contains(names, name) {
+			if q.Has("sentinel_password") { // it may have an &
+				name = display.Redacted
+			}
 			return fmt.Errorf("the Valkey URL may have the parameters %s, got %q", strings.Join(names, ", "), name)
 		}
 		if name != "addr" && len(values) > 1 {

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -40,7 +41,7 @@ func (s Setting) redact(text string) string {
 	case s.secret == "url":
 		return RedactURL(text)
 	default:
-		return text
+		return display.Value(text)
 	}
 }
 

@@ -25,11 +25,11 @@ func TestSecretsAreRedacted(t *testing.T) {
 	for _, s := range settings.Of(&tree) {
 		got = append(got, s.Text())
 	}
-	if !slices.Equal(got, []string{"[redacted]", "", "shown", "[redacted]@host/", "http://host/"}) {
+	if !slices.Equal(got, []string{"[redacted]", "", "shown", "http://[redacted]@host/", "http://host/"}) {
 		t.Errorf("shown as %q", got)
 	}
 	bad := problemsOf(t, "AQUIFER_REGISTRY_URL=http://me:hunter2@canalis/register")
-	if len(bad) != 1 || bad[0].Value != "[redacted]@canalis/register" {
+	if len(bad) != 1 || bad[0].Value != "http://[redacted]@canalis/register" {
 		t.Errorf("refused with %v", bad)
 	}
 }

@@ -3,6 +3,8 @@ package settings
 import (
 	"fmt"
 	"slices"
+
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 // Problem describes an invalid setting. It mirrors node.Problem.
@@ -20,9 +22,9 @@ type Report struct {
 	Warnings []Warning
 }
 
-// Reject adds the problem "name must be rule, got value".
+// Reject adds the problem "name must be rule, got value". It redacts the password of a URL, whatever the setting.
 func (r *Report) Reject(name, rule string, value any) {
-	r.Problems = append(r.Problems, Problem{Name: name, Rule: rule, Value: fmt.Sprint(value)})
+	r.Problems = append(r.Problems, Problem{Name: name, Rule: rule, Value: display.Value(fmt.Sprint(value))})
 }
 
 // Check calls Reject unless ok is true.

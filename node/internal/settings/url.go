@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 // urlRule is the rule for the URL of a service that the node calls on its own behalf, such as the registry.
@@ -24,7 +24,8 @@ func (r *Report) CheckURL(name, text string) { r.Check(validURL(text), name, url
 // CheckProxyURL reports a URL that is neither empty nor that of an HTTP proxy. The scheme may be left out.
 func (r *Report) CheckProxyURL(name, text string) {
 	u, err := url.Parse("http://" + strings.TrimPrefix(text, "http://"))
-	ok := text == "" || err == nil && u.Hostname() != "" && validPort(u) && len(u.Path) <= 1
+	ok := text == "" || err == nil && u.Hostname() != "" && validPort(u) && len(u.Path) <= 1 &&
+		!strings.Contains(u.RawQuery+u.Fragment, "@") // a password has ended the host early
 	r.Check(ok, name, "http://[user:password@]host[:port]", RedactURL(text))
 }
 
@@ -45,30 +46,5 @@ func validPort(u *url.URL) bool {
 	return err == nil && n > 0
 }
 
-// RedactURL redacts the parts of a URL that may be secret: everything before an @, the parameter values, and the fragment.
-// The text need not be a valid URL. If its parts are ambiguous, all of it is redacted.
-func RedactURL(text string) string {
-	before, shown := "", text
-	if at := strings.LastIndexByte(text, '@'); at >= 0 {
-		if strings.ContainsAny(text[:at], "?#") {
-			return job.Redacted // the @ may be part of a password or of a parameter
-		}
-		before, shown = job.Redacted, text[at:]
-	}
-	at := strings.IndexAny(shown, "?#")
-	if at < 0 {
-		return before + shown
-	}
-	shown, rest := shown[:at+1], shown[at+1:]
-	if strings.HasSuffix(shown, "#") {
-		return before + shown + job.Redacted
-	}
-	parameters := strings.Split(rest, "&")
-	for i, p := range parameters {
-		name, _, named := strings.Cut(p, "=")
-		if parameters[i] = job.Redacted; named {
-			parameters[i] = name + "=" + job.Redacted
-		}
-	}
-	return before + shown + strings.Join(parameters, "&")
-}
+// RedactURL redacts the parts of a URL that may be secret. The text need not be a valid URL.
+func RedactURL(text string) string { return display.URL(text) }

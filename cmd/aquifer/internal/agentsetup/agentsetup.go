@@ -15,6 +15,7 @@ import (
 	"strings"
 	"text/template"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 )
 
@@ -46,6 +47,9 @@ type route struct {
 func Text(o Options) (string, error) {
 	if needsEscape.MatchString(o.Model) {
 		return "", fmt.Errorf("--model must be a name without quotes and backslashes, got %q", o.Model)
+	}
+	if needsEscape.MatchString(o.Node) || strings.Contains(o.Node, "@") {
+		return "", fmt.Errorf("--server must be a URL without credentials, quotes and backslashes, got %q", display.URL(o.Node))
 	}
 	data := map[string]any{"Token": o.Token, "OpenAI": o.routeFor("openai"), "Anthropic": o.routeFor("anthropic"), "Gemini": o.routeFor("gemini")}
 	var text strings.Builder

@@ -11,6 +11,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/filelock"
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/intercept"
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 // interception is the part of hello for --intercept.
@@ -90,7 +91,7 @@ func withoutHash(route string) string { return hashSuffix.ReplaceAllString(route
 func (o Options) noCallsAdvice(passedHosts []string) string {
 	switch {
 	case len(passedHosts) > 0:
-		return "passed through to " + printable(strings.Join(passedHosts, ", ")) + "; if one serves a model, name it in a route of --config"
+		return "passed through to " + display.Text(strings.Join(passedHosts, ", ")) + "; if one serves a model, name it in a route of --config"
 	case o.Intercept:
 		return "if the program has called a model, name its host in a route of --config, and check that its client uses HTTPS_PROXY"
 	}

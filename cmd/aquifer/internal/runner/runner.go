@@ -25,6 +25,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/replay"
+	"github.com/aquifer-fleet/aquifer/internal/display"
 )
 
 const (
@@ -120,7 +121,7 @@ func (o Options) start(m *member, p *plan, address net.Addr) error {
 }
 
 func (o Options) printf(format string, args ...any) {
-	fmt.Fprintf(o.Stderr, "aquifer: "+format+"\n", args...)
+	fmt.Fprintln(o.Stderr, "aquifer:", display.Lines(fmt.Sprintf(format, args...)))
 }
 
 // member is aquifer run's side of a session.

@@ -6,10 +6,10 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
@@ -31,7 +31,7 @@ func (r report) status() string {
 		text += fmt.Sprintf(", %d given up", r.GaveUp)
 	}
 	if pace := formatPace(r.Bottleneck); pace != "" {
-		text += "; " + pace
+		text += "; " + display.Text(pace)
 	}
 	if r.Throttled > 0 {
 		text += fmt.Sprint("; 429s absorbed: ", r.Throttled)
@@ -57,10 +57,10 @@ func (r report) summary() []string {
 	}
 	lines := []string{strings.Join(parts, ", ")}
 	for _, model := range slices.Sorted(maps.Keys(r.Tokens)) {
-		lines = append(lines, printable(model)+": "+r.Tokens[model].String())
+		lines = append(lines, display.Text(model)+": "+r.Tokens[model].String())
 	}
 	for _, request := range slices.Sorted(maps.Keys(r.SideFailures)) {
-		lines = append(lines, fmt.Sprintf("%d failed outside model calls: %s", r.SideFailures[request], printable(request)))
+		lines = append(lines, fmt.Sprintf("%d failed outside model calls: %s", r.SideFailures[request], display.Text(request)))
 	}
 	if r.Finishing > 0 {
 		lines = append(lines, "keeping the responses of "+count(int64(r.Finishing), "call")+" in flight for the next run")
@@ -113,9 +113,6 @@ func (s *session) noteFailure(r *http.Request, status int) {
 		s.sideFailures[request]++
 	}
 }
-
-// printable escapes the control characters in a text from the command.
-func printable(text string) string { return strings.Trim(strconv.QuoteToGraphic(text), `"`) }
 
 // warnings returns the ways in which the run may have changed the program's result or cost.
 func (r report) warnings(unusualAddress error, interrupted bool) (lines []string) {

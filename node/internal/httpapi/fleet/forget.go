@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
@@ -43,7 +44,8 @@ func (s *Service) checkForgettable(ctx context.Context, e census.Entry) error {
 	}
 	if s.Copies != nil {
 		if waiting, _ := s.Copies(ctx, e.Region, e.ID); waiting > 0 {
-			return fmt.Errorf("node %q has jobs in Valkey (%d), which can still run; first run `aquifer cluster takeover %[1]s`", e.ID, waiting)
+			return fmt.Errorf("node %q has jobs in Valkey (%d), which can still run; first run `aquifer cluster takeover %s`",
+				e.ID, waiting, display.ShellWord(e.ID))
 		}
 	}
 	return ctx.Err()

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/hostname"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -163,8 +164,8 @@ const withAll = "\x00"
 // obstacle returns why work cannot move to a region, and the remedy. It returns "" if it can.
 func (s *Service) obstacle(ctx context.Context, n needs, to string, limit scope) string {
 	if host := (job.Lane{Target: n.target}).Host(); host != "" && s.PausedOnlyIn(n.lostRegion, host) {
-		return fmt.Sprintf("%s is paused in %s. Pause it in %s too, or run `aquifer targets resume %[1]s --fleet`, and repeat a manual takeover",
-			host, n.lostRegion, to)
+		return fmt.Sprintf("%s is paused in %s. Pause it in %s too, or run `aquifer targets resume %s --fleet`, and repeat a manual takeover",
+			host, n.lostRegion, to, display.ShellWord(host))
 	}
 	if cmp.Or(n.route, n.pool, n.host, n.webhookHost) != "" {
 		switch a, err := s.answer(ctx, question{Region: to, Route: n.route, Pool: n.pool}); {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 )
 
@@ -76,7 +77,7 @@ func sumProgress(r record, nodes []string, reports map[string]progress) progress
 			total.Starting++
 		default:
 			total.Problems = append(total.Problems, "node "+id+" may have jobs, and is down or runs an earlier release. Start or upgrade it, "+
-				"or give them up with `aquifer cluster forget "+id+"`")
+				"or give them up with `aquifer cluster forget "+display.ShellWord(id)+"`")
 		}
 	}
 	slices.Sort(total.Problems)

@@ -12,6 +12,8 @@ export const isUnlimited = (perSecond) => perSecond >= 1e9;
 export const rate = (perSecond) => (isUnlimited(perSecond) ? "unlimited" : `${compact(perSecond)}/s`);
 export const percent = (fraction) => `${Math.round(fraction * 100)}%`;
 export const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
+/** Quotes a text as one word of a command, unless a shell reads it as it is. */
+export const shellWord = (text) => (/^[\w./:@+,-]+$/.test(text) ? `${text}` : `'${`${text}`.replace(/['\\]/g, "'\\$&'")}'`);
 export const time = (unixMS) => dateTime.format(unixMS);
 export const timeOfDay = (unixMS) => clock.format(unixMS);
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 )
@@ -29,11 +30,11 @@ func (a Absent) holdsJobs() bool {
 
 // checkAbsent reports a node that is missing from a region in which others respond.
 func (d *diagnosis) checkAbsent(a Absent) {
-	jobs := describeJobs([]Absent{a}, a.ID)
+	jobs := describeJobs([]Absent{a}, display.ShellWord(a.ID))
 	var forget, unlist string
 	fields := fleetwire.Notice{Kind: "node", Subject: a.ID}
 	if a.MayHold(census.Work) && a.Copies == 0 && (!a.TakenOver || a.Uncopied > 0) {
-		fields.Command = "aquifer cluster forget " + a.ID
+		fields.Command = "aquifer cluster forget " + display.ShellWord(a.ID)
 		forget = " Filters and drains fail without it. If its disk is gone, run `" + fields.Command + "`."
 	}
 	if a.Listed {

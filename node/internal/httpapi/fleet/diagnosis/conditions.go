@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
@@ -72,7 +72,7 @@ func (d *diagnosis) reportCondition(g conditionGroup) {
 	scope, place := d.commandScope(g)
 	verb := map[string]string{"paused": "targets resume", "limited": "targets limit --clear"}[g.Kind]
 	verb = cmp.Or(verb, "job redrive --webhook-only --webhook "+g.Kind+" --receiver")
-	command := "aquifer " + verb + " " + shellWord(g.Name)
+	command := "aquifer " + verb + " " + display.ShellWord(g.Name)
 	if scope == fanout.Fleet || scope == fanout.Region && g.Kind == "limited" { // the others default to the region
 		command += " --" + string(scope)
 	} else if g.Scope == fanout.Fleet && g.Reach == "region" {
@@ -118,12 +118,4 @@ func (d *diagnosis) commandScope(g conditionGroup) (_ fanout.Scope, place string
 		return wider(g.Scope, fanout.Region), ""
 	}
 	return g.Scope, ""
-}
-
-// shellWord quotes a name unless a shell reads it as it is. A client chooses the host of a webhook.
-func shellWord(name string) string {
-	if strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789.-_:@") == "" {
-		return name
-	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 }

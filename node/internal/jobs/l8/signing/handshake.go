@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/discovery"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/l8crypto"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -64,7 +65,8 @@ func parseMetadata(origin string, raw []byte) (*trust, *url.URL, error) {
 		endpoint, err = endpoint.Parse(m.ChallengeEndpoint)
 	}
 	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.Hostname() == "" || endpoint.User != nil {
-		return nil, nil, fmt.Errorf("challenge_endpoint must be a path, or an http or https URL without credentials, got %.100q", m.ChallengeEndpoint)
+		return nil, nil, fmt.Errorf("challenge_endpoint must be a path, or an http or https URL without credentials, got %.100q",
+			display.Value(m.ChallengeEndpoint))
 	}
 	// The receiver chooses these strings, so their size is bounded before they are kept.
 	const maxCapabilities, maxName = 32, 64

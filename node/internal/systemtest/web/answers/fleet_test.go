@@ -33,6 +33,19 @@ func TestAnswerResumesAndStopsAtAnyNodeOfAnyRegion(t *testing.T) {
 	})
 }
 
+func TestVisitorGetsNoLoadHeadersFromAnotherNode(t *testing.T) {
+	fixture.InRegions(t, []string{"ord-1", "ord-2", "iad-1"}, withReplay, func(t *testing.T, g *fixture.Regional) {
+		s := newSite(t, g.Fleet)
+		time.Sleep(15 * time.Second)
+		for _, first := range g.Nodes {
+			for _, second := range g.Nodes {
+				p := s.newPage("POST", "events=4").send(first).expectHeader("X-Aqueduct-Fullness", "").read(1)
+				p.away(0).resume(second, 200).expectHeader("X-Aqueduct-Fullness", "").expectWhole(events(4, 0))
+			}
+		}
+	})
+}
+
 // inCluster passes three members to play. The first runs the route's marked requests.
 func inCluster(t *testing.T, play func(s *site, holder, entry, other *nodetest.Node)) {
 	for _, provider := range []string{"static", "gossip"} {

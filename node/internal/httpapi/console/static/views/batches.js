@@ -4,7 +4,7 @@ import { actionButton, openDialog } from "../actions.js";
 import { apiURL, download, get, post, remove } from "../api.js";
 import { actions, badge, card, choice, code, empty, field, filters, heading, link, meter, muted, note, table } from "../components.js";
 import { h } from "../dom.js";
-import { ago, compact, count, duration, plural, time, visible } from "../format.js";
+import { ago, compact, count, duration, plural, shellWord, time, visible } from "../format.js";
 import { href } from "../router.js";
 import { maskURLs } from "../secrets.js";
 import { limitName } from "./bottleneck.js";
@@ -44,7 +44,7 @@ function results({ data: batches, has_more: hasMore, last_id: last, error }, par
   if (batches.length === 0 && Object.keys(parameters).length > 0) return empty("No batch matches", link(href("batches"), "Clear the filters"));
   if (batches.length === 0) {
     return empty("No batches yet", ["Create one with OpenAI's SDK on a route that has ", code("batches: local"), ", or with this command:"],
-      `aquifer batch prompts.jsonl -o results.jsonl \\\n  --server ${apiURL("").href.replace(/\/$/, "")} --route NAME`);
+      `aquifer batch prompts.jsonl -o results.jsonl \\\n  --server ${shellWord(apiURL("").href.replace(/\/$/, ""))} --route NAME`);
   }
   const pageLink = (label, after) => h("a", { class: "button", href: href("batches", { ...parameters, after }) }, label);
   const footer = (parameters.after || hasMore) && actions(parameters.after && pageLink("Newest"), hasMore && pageLink("Older", last));

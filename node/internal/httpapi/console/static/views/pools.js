@@ -2,7 +2,7 @@
 
 import { apiURL, get } from "../api.js";
 import { badge, card, empty, heading, link, meter, muted, note, table } from "../components.js";
-import { ago, count, plural, rate } from "../format.js";
+import { ago, count, plural, rate, shellWord } from "../format.js";
 import { href } from "../router.js";
 import { maskURLs } from "../secrets.js";
 
@@ -18,7 +18,7 @@ export function view({ pools }) {
   return [
     heading(title, "Groups of backends that share their jobs by capacity and reputation."),
     pools.length > 0 ? listed.map(pool) : empty("No pools", "A pool appears when a route has urls, or when a backend registers as its member:",
-      `curl ${apiURL("pools/gpu/members")} -d '{\n  "member_id": "a", "capacity_rps": 10,\n  "address": "http://10.0.0.5:8000/generate"\n}'`),
+      `curl ${shellWord(apiURL("pools/gpu/members"))} -d '{\n  "member_id": "a", "capacity_rps": 10,\n  "address": "http://10.0.0.5:8000/generate"\n}'`),
     pools.length > maxPools && muted(`The ${maxPools} largest backlogs of ${count(pools.length)} pools.`),
   ];
 }

@@ -2,7 +2,7 @@
 
 import { apiURL } from "../api.js";
 import { badge, empty, link, muted, note } from "../components.js";
-import { compact, count, plural, rate } from "../format.js";
+import { compact, count, plural, rate, shellWord } from "../format.js";
 import { href } from "../router.js";
 import { limitName, perMinute, timeToDrain } from "./bottleneck.js";
 
@@ -56,5 +56,5 @@ function pace(target) {
 export function noTargets() {
   const job = `"user_id": "ada", "idempotent_key": "first",\n  "method": "GET", "url": "${apiURL("health")}"`;
   return empty("No targets yet", "A target appears with its first job. This job uses the node itself as its target:",
-    `curl ${apiURL("jobs")} -d '{\n  ${job}\n}'`);
+    `curl ${shellWord(apiURL("jobs"))} -d ${shellWord(`{\n  ${job}\n}`)}`);
 }
