@@ -34,11 +34,14 @@ func (p *modelParts) confine(ctx context.Context) context.Context {
 	return fence.NewContext(ctx, p.fence())
 }
 
-func (p *modelParts) confineSession(ctx context.Context, id string) context.Context {
-	if auth.IsUserSession(id) {
-		return p.confine(ctx)
+// confineSessions returns websocket.Config.SessionContext. defaultUpstream is the operator's backend, and may be empty.
+func (p *modelParts) confineSessions(defaultUpstream string) func(context.Context, string) context.Context {
+	return func(ctx context.Context, id string) context.Context {
+		if !auth.IsUserSession(id) {
+			return ctx
+		}
+		return fence.PublicOnly(p.confine(ctx), defaultUpstream)
 	}
-	return ctx
 }
 
 func (p *modelParts) isRevoked(j *job.Job) bool { return p.revocations.EndsJob(j) }

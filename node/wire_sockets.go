@@ -97,7 +97,7 @@ func (w *socketWiring) build(context.Context) error {
 		cfg.Memory = w.storage.gate
 	}
 	if w.cfg.hasUserTokens() {
-		cfg.SessionContext = w.models.confineSession
+		cfg.SessionContext = w.models.confineSessions(c.DefaultUpstream)
 	}
 	server := websocket.New(cfg)
 	if moves != nil {

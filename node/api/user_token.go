@@ -48,6 +48,7 @@ func (h *handler) confineJob(q *job.Request) error {
 		return nil
 	}
 	q.Confined = true
+	q.PublicOnly = true
 	if h.CheckConfined == nil {
 		return nil
 	}

@@ -54,7 +54,7 @@ func (a *attempt) send() (*http.Response, error) {
 	// A WebSocket always gets a tunnel (RFC 6455, 4.1), because a proxy drops the Upgrade header.
 	if via.forward = via.proxy != nil && a.url.Scheme == "http" && !a.request.WebSocket; via.forward {
 		a.request.Host = ""
-		if err := a.client.CheckHost(a.url.Hostname()); err != nil { // the connection to the proxy is shared by all hosts
+		if err := a.client.dialer.checkForwarded(a, a.url); err != nil {
 			return nil, err
 		}
 	}

@@ -35,7 +35,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/internal/cafile"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 )
 
 // Config configures a Client. The zero value is usable.
@@ -43,6 +42,8 @@ type Config struct {
 	// Public also blocks private, loopback and other addresses that are not globally reachable. See Guard for the addresses
 	// that are always blocked.
 	Public bool
+	// UsersReachPrivate gives the requests of user tokens the same guard as all others. Otherwise theirs is public.
+	UsersReachPrivate bool
 	// Allow lists exemptions from the guard: CIDRs, addresses and host names.
 	Allow []string
 	// Dial replaces the system dialer and must resolve names itself. The guard checks the address before the call and the
@@ -155,10 +156,11 @@ func (c *Client) WithoutRedirects() *Client {
 // Dial opens a connection for a protocol other than HTTP, subject to the guard. Client.Close also closes that connection.
 func (c *Client) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	via := c.dialer.proxyFor(address, "https", "http")
-	if err := checkFence(ctx, fence.FromContext(ctx), address, via); err != nil {
+	p := c.dialer.pinOf(ctx)
+	if err := checkFence(ctx, p.fence, address, via); err != nil {
 		return nil, err
 	}
-	conn, err := c.dialer.dial(ctx, network, address, via)
+	conn, err := c.dialer.dial(context.WithValue(ctx, pinKey{}, p), network, address, via)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +177,8 @@ func (c *Client) Do(ctx context.Context, r Request) (*http.Response, error) {
 		return nil, &Error{Cause: Unsendable, Err: err}
 	}
 	r.Host = cmp.Or(r.Host, r.Server.Host(u))
-	p := pin{fence: fence.FromContext(ctx), server: r.Server}
+	p := c.dialer.pinOf(ctx)
+	p.server = r.Server
 	if r.Address.IsValid() {
 		p.host, p.address = strings.ToLower(u.Hostname()), r.Address
 	}

@@ -23,6 +23,7 @@ import (
 // mu guards conns, byEnds, names and closed, so that close also catches a connection whose dial is still in progress.
 type dialer struct {
 	guard      *Guard
+	userGuard  *Guard                                                               // nil if user tokens have no guard of their own
 	customDial func(ctx context.Context, network, address string) (net.Conn, error) // nil: use system
 	proxy      func(*url.URL) *url.URL                                              // nil: no proxy
 	lookup     func(ctx context.Context, host string) ([]netip.Addr, error)         // nil: do not follow DNS
@@ -71,6 +72,9 @@ func newDialer(cfg Config, guard *Guard, m *metrics) *dialer {
 			},
 		},
 	}
+	if !cfg.Public && !cfg.UsersReachPrivate {
+		d.userGuard = guard.forUsers()
+	}
 	d.batches.New = func() any { return new(bytes.Buffer) }
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	if cfg.Context != nil {
@@ -112,7 +116,10 @@ func (d *dialer) connect(ctx context.Context, network, address string, via proxy
 	if err != nil {
 		return nil, "", err
 	}
-	to, exempt, err := d.resolve(ctx, host)
+	to, guard, err := d.resolve(ctx, host, port)
+	if err == nil && via.proxy != nil && !via.forward {
+		err = d.checkProxied(ctx, guard, to)
+	}
 	if err != nil && !via.forward { // otherwise the address is the proxy's
 		return nil, "", err
 	}
@@ -127,7 +134,7 @@ func (d *dialer) connect(ctx context.Context, network, address string, via proxy
 			to = via.proxy.Hostname()
 			c, err = d.connectProxy(ctx, via, address)
 		} else {
-			c, err = d.openNamed(ctx, network, address, exempt)
+			c, err = d.openNamed(ctx, network, address, guard)
 			if err == nil {
 				err = checkFencedConn(ctx, address, c)
 			}
@@ -163,21 +170,21 @@ func (d *dialer) withShortage(err error, start time.Time) error {
 	return fmt.Errorf("%w: %w", err, last.err)
 }
 
-// open makes one connection attempt with the custom, unguarded or guarded dialer.
-func (d *dialer) open(ctx context.Context, network, address string, exempt bool) (net.Conn, error) {
+// open makes one connection attempt with the custom, unguarded or guarded dialer. guard is nil for an exempt address.
+func (d *dialer) open(ctx context.Context, network, address string, guard *Guard) (net.Conn, error) {
 	switch {
 	case d.customDial != nil:
-		return d.connectCustom(ctx, network, address, exempt)
-	case exempt:
+		return d.connectCustom(ctx, network, address, guard)
+	case guard == nil:
 		return d.system.DialContext(ctx, network, address)
 	default:
-		return d.connectGuarded(ctx, network, address)
+		return d.connectGuarded(ctx, network, address, guard)
 	}
 }
 
 // connectGuarded checks all addresses of the host before it tries the first one. It checks each address again just before
 // connecting to it.
-func (d *dialer) connectGuarded(ctx context.Context, network, address string) (net.Conn, error) {
+func (d *dialer) connectGuarded(ctx context.Context, network, address string, guard *Guard) (net.Conn, error) {
 	host, _, _ := net.SplitHostPort(address)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -185,7 +192,7 @@ func (d *dialer) connectGuarded(ctx context.Context, network, address string) (n
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{DNSDone: func(found httptrace.DNSDoneInfo) {
 		for _, ip := range found.Addrs {
 			if addr, ok := netip.AddrFromSlice(ip.IP); ok {
-				if err := d.guard.check(host, addr); err != nil {
+				if err := guard.check(host, addr); err != nil {
 					cancel(err)
 					return
 				}
@@ -201,7 +208,7 @@ func (d *dialer) connectGuarded(ctx context.Context, network, address string) (n
 		if err != nil {
 			return err
 		}
-		return d.guard.check(host, to.Addr())
+		return guard.check(host, to.Addr())
 	}
 	c, err := system.DialContext(ctx, network, address)
 	if blocked, ok := errors.AsType[*BlockedError](context.Cause(ctx)); err != nil && ok {
@@ -212,15 +219,15 @@ func (d *dialer) connectGuarded(ctx context.Context, network, address string) (n
 
 // connectCustom dials with Config.Dial, which resolves names itself. It then checks the connection's remote address, if that
 // is an IP address.
-func (d *dialer) connectCustom(ctx context.Context, network, address string, exempt bool) (net.Conn, error) {
+func (d *dialer) connectCustom(ctx context.Context, network, address string, guard *Guard) (net.Conn, error) {
 	c, err := d.customDial(ctx, network, address)
-	if err != nil || exempt {
+	if err != nil || guard == nil {
 		return c, err
 	}
 	host, _, _ := net.SplitHostPort(address)
 	// An in-memory connection may have no IP address to check.
 	if remote, perr := netip.ParseAddrPort(c.RemoteAddr().String()); perr == nil {
-		err = d.guard.check(host, remote.Addr())
+		err = guard.check(host, remote.Addr())
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close())

@@ -61,7 +61,7 @@ func TestSystemDialRejectsBeforeConnecting(t *testing.T) {
 		t.Errorf("error is %v", err)
 	}
 	// The final check catches a name whose address changes between the lookup and the connection.
-	_, err := c.dialer.connectGuarded(t.Context(), "tcp", strings.TrimPrefix(url, "http://"))
+	_, err := c.dialer.connectGuarded(t.Context(), "tcp", strings.TrimPrefix(url, "http://"), c.dialer.guard)
 	if _, ok := errors.AsType[*BlockedError](err); !ok {
 		t.Errorf("error is %v, want a BlockedError", err)
 	}

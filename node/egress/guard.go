@@ -18,6 +18,7 @@ import (
 // checked too, because the network may translate it.
 type Guard struct {
 	public bool
+	hint   string              // ends the reason for an address that only a public guard blocks
 	nets   []netip.Prefix      // exempt
 	hosts  map[string]struct{} // exempt, lower case
 }
@@ -33,6 +34,14 @@ func NewGuard(public bool, allow []string) (*Guard, error) {
 		}
 	}
 	return g, errors.Join(bad...)
+}
+
+// forUsers returns the public guard for the requests of user tokens.
+func (g *Guard) forUsers() *Guard {
+	users := *g
+	users.public = true
+	users.hint = ", which a user token reaches only if AQUIFER_EGRESS_ALLOW lists it"
+	return &users
 }
 
 func (g *Guard) exempt(entry string) error {
@@ -89,6 +98,9 @@ func (g *Guard) resolve(host string) (dial string, exempt bool, err error) {
 		return h.name, true, nil
 	}
 	if reason := blockedName(h.name, g.public); reason != "" {
+		if blockedName(h.name, false) == "" {
+			reason += g.hint
+		}
 		return "", false, &BlockedError{Host: host, Why: reason}
 	}
 	return h.name, false, nil
@@ -111,6 +123,9 @@ func (g *Guard) check(host string, addr netip.Addr) error {
 	}
 	if _, err := netip.ParseAddr(host); err != nil {
 		reason = "it resolves to " + reason
+	}
+	if blockedAddr(addr, false) == "" {
+		reason += g.hint
 	}
 	return &BlockedError{Host: host, Addr: addr, Why: reason}
 }

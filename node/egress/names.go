@@ -154,16 +154,19 @@ func resolverFailed(err error) bool {
 }
 
 // openNamed is open for a host:port. While the resolver fails, it connects to the last known addresses of the host.
-func (d *dialer) openNamed(ctx context.Context, network, address string, exempt bool) (c net.Conn, err error) {
+func (d *dialer) openNamed(ctx context.Context, network, address string, guard *Guard) (c net.Conn, err error) {
 	host, port, _ := net.SplitHostPort(address)
 	known, failing := d.lastAddresses(host)
 	if !failing {
-		if c, err = d.open(ctx, network, address, exempt); !resolverFailed(err) {
+		if c, err = d.open(ctx, network, address, guard); !resolverFailed(err) {
 			return c, err
 		}
 	}
 	for _, ip := range known {
-		if err := d.guard.check(host, ip); err != nil && !exempt {
+		if guard == nil {
+			break
+		}
+		if err := guard.check(host, ip); err != nil {
 			return nil, err
 		}
 	}
@@ -171,7 +174,7 @@ func (d *dialer) openNamed(ctx context.Context, network, address string, exempt 
 		if ctx.Err() != nil && err != nil {
 			break
 		}
-		if c, err = d.open(ctx, network, net.JoinHostPort(ip.Unmap().String(), port), exempt); err == nil {
+		if c, err = d.open(ctx, network, net.JoinHostPort(ip.Unmap().String(), port), guard); err == nil {
 			break
 		}
 	}

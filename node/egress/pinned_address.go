@@ -3,6 +3,7 @@ package egress
 import (
 	"context"
 	"maps"
+	"net"
 	"net/netip"
 	"strings"
 	"sync"
@@ -17,6 +18,9 @@ type pin struct {
 	address netip.Addr
 	// fence keeps a request from the connections that were not checked against it. It may be set without a host.
 	fence *fence.Fence
+	// publicOnly does the same for the guard of user tokens, which applies to every host:port but exempt.
+	publicOnly bool
+	exempt     string
 	// server may be set without a host too.
 	server *Server
 }
@@ -68,16 +72,32 @@ func (p *pinnedClients) close() {
 	}
 }
 
-// resolve is Guard.resolve, but returns the pinned address if ctx has one for host. That address is checked like any other address
-// of the name.
-func (d *dialer) resolve(ctx context.Context, host string) (dial string, exempt bool, err error) {
-	dial, exempt, err = d.guard.resolve(host)
-	p, pinned := ctx.Value(pinKey{}).(pin)
-	if err != nil || !pinned || !strings.EqualFold(host, p.host) {
-		return dial, exempt, err
+// pinOf returns the pin for the rules of a user token in ctx, which is zero without any.
+func (d *dialer) pinOf(ctx context.Context) pin {
+	p := pin{fence: fence.FromContext(ctx)}
+	if d.userGuard != nil {
+		p.exempt, p.publicOnly = fence.IsPublicOnly(ctx)
 	}
-	if !exempt {
-		err = d.guard.check(host, p.address)
+	return p
+}
+
+// resolve is Guard.resolve for the pin in ctx. It returns the pinned address if there is one for host, and checks it like
+// any other address of the name. guard must check what the name resolves to, and is nil for an exempt name.
+func (d *dialer) resolve(ctx context.Context, host, port string) (dial string, guard *Guard, err error) {
+	p, _ := ctx.Value(pinKey{}).(pin)
+	guard = d.guard
+	if p.publicOnly && !strings.EqualFold(net.JoinHostPort(host, port), p.exempt) {
+		guard = d.userGuard
 	}
-	return p.address.String(), exempt, err
+	dial, exempt, err := guard.resolve(host)
+	if exempt {
+		guard = nil
+	}
+	if err != nil || !p.address.IsValid() || !strings.EqualFold(host, p.host) {
+		return dial, guard, err
+	}
+	if guard != nil {
+		err = guard.check(host, p.address)
+	}
+	return p.address.String(), guard, err
 }

@@ -10,7 +10,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
+	"time"
 )
 
 // proxyHop is the way through a proxy. The zero value is a direct connection.
@@ -33,9 +35,38 @@ func (d *dialer) proxyFor(host string, schemes ...string) proxyHop {
 	return proxyHop{}
 }
 
+// proxiedLookupTimeout is short, because a network with a proxy may drop the lookups of public names.
+const proxiedLookupTimeout = time.Second
+
+// checkProxied checks the addresses of a host to which a proxy will connect, if guard is that of user tokens. It allows a
+// name that only the proxy can resolve.
+func (d *dialer) checkProxied(ctx context.Context, guard *Guard, host string) error {
+	if _, err := netip.ParseAddr(host); err == nil || guard == nil || guard != d.userGuard || d.lookup == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, proxiedLookupTimeout)
+	defer cancel()
+	addrs, _ := d.lookup(ctx, host)
+	for _, addr := range addrs {
+		if err := guard.check(host, addr); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkForwarded checks the host of a request that a proxy forwards, because all hosts share the connection to the proxy.
+func (d *dialer) checkForwarded(ctx context.Context, u *url.URL) error {
+	host, guard, err := d.resolve(ctx, u.Hostname(), port(u))
+	if err != nil {
+		return err
+	}
+	return d.checkProxied(ctx, guard, host)
+}
+
 // connectProxy connects to address through a proxy. The guard does not check the proxy's address, which the operator has chosen.
 func (d *dialer) connectProxy(ctx context.Context, via proxyHop, address string) (net.Conn, error) {
-	c, err := d.openNamed(ctx, "tcp", net.JoinHostPort(via.proxy.Hostname(), cmp.Or(via.proxy.Port(), "80")), true)
+	c, err := d.openNamed(ctx, "tcp", net.JoinHostPort(via.proxy.Hostname(), cmp.Or(via.proxy.Port(), "80")), nil)
 	if err != nil {
 		return nil, fmt.Errorf("cannot reach the proxy: %w", err)
 	}

@@ -53,7 +53,7 @@ func (d *dialer) connectSocket(ctx context.Context, path string) (net.Conn, erro
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	for {
-		c, err := d.open(ctx, "unix", path, true)
+		c, err := d.open(ctx, "unix", path, nil)
 		if !errors.Is(err, syscall.EAGAIN) && dialerr.Shortage(err) == nil {
 			return c, err
 		}

@@ -17,10 +17,13 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// withoutCost rejects a batch as a release would that lacked the field Cost.
-type withoutCost struct{ *world }
+// olderPeer rejects a batch as a release would that lacked a field.
+type olderPeer struct {
+	*world
+	hasField func(*job.Request) bool
+}
 
-func (w withoutCost) RoundTrip(r *http.Request) (*http.Response, error) {
+func (w olderPeer) RoundTrip(r *http.Request) (*http.Response, error) {
 	var batch struct {
 		Work []store.Handed `cbor:"2,keyasint"`
 	}
@@ -30,7 +33,7 @@ func (w withoutCost) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	for _, h := range batch.Work {
-		if h.Job.Request.Cost != 0 {
+		if w.hasField(&h.Job.Request) {
 			got := httptest.NewRecorder()
 			http.Error(got, `{"error":"the batch cannot be read: cbor: found unknown field at map element index 7"}`, http.StatusBadRequest)
 			return got.Result(), nil
@@ -50,7 +53,8 @@ func TestJobWithAnUnknownFieldStaysWholeAndTheOthersMoveWhole(t *testing.T) {
 		}
 		a.add("u", 9)
 		var log strings.Builder
-		a.giver.Transport, a.giver.Logger = withoutCost{w}, slog.New(slog.NewTextHandler(&log, nil))
+		a.giver.Transport = olderPeer{w, func(q *job.Request) bool { return q.Cost != 0 }}
+		a.giver.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		w.want(a.drain(time.Minute), handoff.Report{Handed: 10, Left: 1})
 		for id, j := range map[string]*job.Job{"a": costly, "b": urgent} {
 			got, err := w.nodes[id].Get(t.Context(), j.ID)
@@ -73,12 +77,29 @@ func TestFieldsThatV0100SendsAsHeadersAreStored(t *testing.T) {
 		b := w.nodes["b"]
 		h := store.NewHanded(job.Snapshot{Job: w.job("u"), State: job.State{Tried: 1, Attempts: []job.Attempt{{Number: 1}}}}, nil)
 		w.want(b.post(encode(t, body{Version: 1, Work: []store.Handed{h}}), func(r *http.Request) {
-			r.Header.Set("X-Aqueduct-Confined-Jobs", "1")
 			r.Header.Set("X-Aqueduct-Wait-Reasons", "AAE=")
 		}).Code, http.StatusOK)
 		got, err := b.Get(t.Context(), h.Job.ID)
 		b.ok(err)
-		w.want(got.Job.Request.Confined, true)
 		w.want(got.State.Attempts[0].WaitReason, waitreason.Reason(1))
 	})
+}
+
+func TestUsersJobLosesPublicOnlyOnlyAtV0120(t *testing.T) {
+	for _, isOlder := range []bool{false, true} {
+		bubble(t, func(t *testing.T) {
+			w := newWorld(t, "a", "b")
+			a, j := w.nodes["a"], w.job("u")
+			j.Request.Confined = true
+			j.Request.PublicOnly = true
+			_, err := a.Insert(t.Context(), j, store.Default)
+			a.ok(err)
+			a.giver.Transport = olderPeer{w, func(q *job.Request) bool { return isOlder && q.PublicOnly }}
+			w.want(a.drain(time.Minute), handoff.Report{Handed: 1})
+			got, err := w.nodes["b"].Get(t.Context(), j.ID)
+			a.ok(err)
+			w.want(got.Job.Request.Confined, true)
+			w.want(got.Job.Request.PublicOnly, !isOlder)
+		})
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -67,8 +68,11 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 	}
 	defer func() { _ = got.Body.Close() }()
 	text, err := io.ReadAll(io.LimitReader(got.Body, maxResponseBytes))
+	lacksField := got.StatusCode == http.StatusBadRequest && bytes.Contains(text, []byte("unknown field"))
 	switch {
-	case got.StatusCode == http.StatusBadRequest && bytes.Contains(text, []byte("unknown field")):
+	case lacksField && slices.ContainsFunc(work, isPublicOnly):
+		return g.post(ctx, peer, path, withoutPublicOnly(work))
+	case lacksField:
 		return nil, invalidBatch, fmt.Errorf("the peer lacks a field of the job, and must be upgraded: %.200s", text)
 	case got.StatusCode == http.StatusBadRequest || got.StatusCode == http.StatusRequestEntityTooLarge:
 		return nil, invalidBatch, fmt.Errorf("status %d: %.200s", got.StatusCode, text)
@@ -80,4 +84,17 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 		return nil, inDoubt, err
 	}
 	return text, responded, nil
+}
+
+func isPublicOnly(h store.Handed) bool { return h.Job.Request.PublicOnly }
+
+// withoutPublicOnly returns a batch for v0.12.0, which rejects that field. The jobs then have the rule of those that
+// such a node accepts itself.
+func withoutPublicOnly(work []store.Handed) []store.Handed {
+	work = slices.Clone(work)
+	for i, h := range work {
+		work[i].Job = new(*h.Job)
+		work[i].Job.Request.PublicOnly = false
+	}
+	return work
 }

@@ -90,7 +90,6 @@ func (t *Taker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		work, err = t.codec.readBatch(body, finished)
 		restoreWaitReasons(work, r.Header.Get(waitReasonsHeader))
-		restoreConfined(work, r.Header.Get(confinedHeader))
 		restoreOutages(work, r.Header.Get(outagesHeader))
 	}
 	switch {

@@ -45,6 +45,9 @@ type Request struct {
 	Web bool `cbor:"-"`
 	// Confined is set for the job of a user token. Neither it nor its webhook reaches a backend of a route with users or isolate_users.
 	Confined bool `cbor:"41,keyasint,omitempty"`
+	// PublicOnly is set with Confined, but not in a job that v0.12.0 or an earlier release has accepted. The job and its
+	// webhook reach no private address, except for the members of its pool.
+	PublicOnly bool `cbor:"43,keyasint,omitempty"`
 	// Call is set for a request that has arrived through a route of this node. A handoff drops it unless the job has ended, and
 	// the receiver derives it again.
 	Call *Call `cbor:"27,keyasint,omitempty"`

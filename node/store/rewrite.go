@@ -8,7 +8,7 @@ import (
 
 // Rewriter is an optional interface of a Store. A node needs it to redeliver a webhook with new headers.
 type Rewriter interface {
-	// Rewrite stores j in place of the job with its ID, as durably as Owe. Only Request.WebhookHeaders and Request.Confined may
-	// differ. It returns ErrStale if the job has not ended.
+	// Rewrite stores j in place of the job with its ID, as durably as Owe. Only the request's WebhookHeaders,
+	// Confined and PublicOnly may differ. It returns ErrStale if the job has not ended.
 	Rewrite(ctx context.Context, j *job.Job) error
 }

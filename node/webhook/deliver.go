@@ -43,8 +43,8 @@ type Call struct {
 	Headers []job.Header // content type, delivery ID, attempt number and the job's webhook headers
 	Extra   []job.Header // from Turn.Headers
 	Body    []byte
-	// Confined is job.Request.Confined.
-	Confined bool
+	// Confined and PublicOnly are those of job.Request.
+	Confined, PublicOnly bool
 }
 
 // Observer is notified of a delivery that is recorded as delivered or failed. It must not block.
@@ -217,7 +217,10 @@ func (d *Deliverer) prepare(ctx context.Context, t Turn) (c Call, s job.Snapshot
 		return Call{}, s, cmp.Or(o, Settled)
 	}
 	id, q := DeliveryID(s.Job.ID), &s.Job.Request
-	return Call{URL: q.WebhookURL, ID: id, Headers: headers(id, s), Extra: t.Headers, Body: body, Confined: q.Confined}, s, 0
+	return Call{
+		URL: q.WebhookURL, ID: id, Headers: headers(id, s), Extra: t.Headers, Body: body,
+		Confined: q.Confined, PublicOnly: q.PublicOnly,
+	}, s, 0
 }
 
 func (d *Deliverer) snapshot(ctx context.Context, t Turn) (job.Snapshot, error) {

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"context"
 	"strings"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 	"github.com/aquifer-fleet/aquifer/node/queue"
@@ -121,5 +123,23 @@ func (w *Worker) senderOf(j *job.Job) Sender {
 	if mark.On(&j.Request) {
 		return w.Isolation.Wrap(w.Sender, j)
 	}
+	if j.Request.PublicOnly {
+		return publicSender{next: w.Sender, toPool: j.Request.PoolID != ""}
+	}
 	return w.Sender
+}
+
+// publicSender sends the requests of a job that has job.Request.PublicOnly.
+type publicSender struct {
+	next   Sender
+	toPool bool
+}
+
+// Do implements Sender. The operator has chosen a pool's member, but not where that redirects to.
+func (s publicSender) Do(ctx context.Context, c dispatch.Call) (dispatch.Outcome, pace.Signal) {
+	var member string
+	if s.toPool {
+		member = c.URL
+	}
+	return s.next.Do(fence.PublicOnly(ctx, member), c)
 }

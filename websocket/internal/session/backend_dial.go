@@ -65,7 +65,7 @@ func (b *backend) dial() (_ *socket.Conn, r response, _ error) {
 		return conn, r, nil
 	}
 	if b.life.Connecting.Err() == nil {
-		if !r.refused() {
+		if !r.refused() && !b.Blocked(err) {
 			b.Scheduler.Failed(b.target.Host) // One client's bad credentials must not slow down the others.
 		}
 		b.Metrics.CountDial(false)

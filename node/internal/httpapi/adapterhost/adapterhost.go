@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -70,7 +71,7 @@ type Outbound struct {
 // RoundTrip implements http.RoundTripper.
 func (o Outbound) RoundTrip(r *http.Request) (*http.Response, error) {
 	if auth.User(r.Context()) != "" {
-		r = r.WithContext(o.Confine(r.Context()))
+		r = r.WithContext(fence.PublicOnly(o.Confine(r.Context()), ""))
 	}
 	return o.Transport.RoundTrip(r)
 }

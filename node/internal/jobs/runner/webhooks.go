@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/signing"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/sendlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -151,6 +152,9 @@ type WebhookSender struct {
 func (s *WebhookSender) Send(ctx context.Context, c webhook.Call) (reply webhook.Reply) {
 	if c.Confined {
 		ctx = s.Confine(ctx)
+	}
+	if c.PublicOnly {
+		ctx = fence.PublicOnly(ctx, "")
 	}
 	origin := job.TargetOf(c.URL)
 	timeout := s.Timeout(job.Lane{Target: origin}.Host())

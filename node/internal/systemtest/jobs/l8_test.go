@@ -270,3 +270,19 @@ func TestDrainBatchesAndPingsAreSignedAndEncrypted(t *testing.T) {
 		}
 	}, webhookSecrets(1))
 }
+
+func TestUsersBlockedWebhookLeavesNoOtherUnsigned(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		inner := s.Add(nodetest.NewServer(s.Net.MachineAt("inner.test", "10.0.0.9"), "80"))
+		requireL8(s, inner, false)
+		for _, user := range []string{"bob", "app"} {
+			s.As(user, "POST", "/jobs", `{"user_id":"bob","idempotent_key":"`+user+
+				`","method":"GET","url":"http://target.test/","webhook_url":"http://inner.test/"}`).Want(t, 201, "")
+			time.Sleep(10 * time.Millisecond)
+		}
+		s.Node.WaitIdle()
+		if got := inner.Requests(); len(got) != 1 || !fixture.SignedWithL8(got[0]) {
+			t.Errorf("got %d webhooks, want only the signed one of the API token", len(got))
+		}
+	}, fixture.WithUserTokens, func(c *node.Config) { c.Auth.APITokens = []string{"token-of-app"} })
+}

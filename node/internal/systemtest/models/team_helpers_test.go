@@ -104,14 +104,14 @@ func playTeam(t *testing.T, scene func(t *testing.T, s *teamStage), edit ...func
 	})
 }
 
-func playTeamCluster(t *testing.T, scene func(t *testing.T, s *teamStage, nodes []*nodetest.Node)) {
+func playTeamCluster(t *testing.T, scene func(t *testing.T, s *teamStage, nodes []*nodetest.Node), edit ...func(*node.Config)) {
 	s := newTeamStage(t)
 	fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
 		s.Stage = r.Stage
 		s.startBackend()
 		time.Sleep(10 * time.Second) // until the nodes have counted each other
 		scene(t, s, r.Nodes)
-	}, s.configure)
+	}, append([]func(*node.Config){s.configure}, edit...)...)
 }
 
 // send posts JSON in the background. address follows the node's host.

@@ -101,7 +101,7 @@ func TestNoWayInEscapesAUsersLimits(t *testing.T) {
 					}
 					way.start(s, way.allowed, tt.body)
 					s.Until(5*time.Second, "the request of "+way.allowed, func() bool { return s.executed.Load() > 1 })
-				})
+				}, allowPrivate)
 			})
 		}
 	}
@@ -118,7 +118,7 @@ func TestUserTokenLearnsWhyItsJobIsBlocked(t *testing.T) {
 		s.send("app", "/proxy", s.job(`"url":"http://gpu.test/v1/responses"`, "")).Want(t, http.StatusOK, "resp_2")
 		id := fixture.FirstJobID.FindString(s.As("bob", "GET", "/jobs?target=gpu.test", "").Body)
 		s.send("bob", "/jobs/"+id+"/redrive", "").Want(t, http.StatusForbidden, reason)
-	})
+	}, allowPrivate)
 }
 
 func TestUsersJobCannotPassForAnAnonymousClient(t *testing.T) {
@@ -139,7 +139,7 @@ func restartEach(nodes []*nodetest.Node) {
 }
 
 func TestUsersJobStaysConfinedWhenForwardedAndHandedOff(t *testing.T) {
-	playTeamCluster(t, func(t *testing.T, s *teamStage, nodes []*nodetest.Node) {
+	scene := func(t *testing.T, s *teamStage, nodes []*nodetest.Node) {
 		for _, s.Node = range nodes {
 			for _, user := range []string{"bob", "app"} {
 				s.send(user, "/jobs", s.job(toAlias+`,"delay_ms":60000`, "")).Want(t, http.StatusCreated, "")
@@ -150,13 +150,23 @@ func TestUsersJobStaysConfinedWhenForwardedAndHandedOff(t *testing.T) {
 		if got := s.executed.Load(); got != 3 {
 			t.Errorf("the backend got %d jobs, want the 3 of the API token", got)
 		}
-	})
+	}
+	playTeamCluster(t, scene, allowPrivate)
+	playTeamCluster(t, scene, withOpenRoute)
 }
 
 func TestUsersJobStaysConfinedInAnotherRegion(t *testing.T) {
+	checkBlockedInAnotherRegion(t, func(*node.Config) {})
+	checkBlockedInAnotherRegion(t, func(c *node.Config) {
+		allowPrivate(c)
+		c.Routes = map[string]node.Route{"api": {URL: "http://10.0.0.7", IsolateUsers: new(true)}}
+	})
+}
+
+func checkBlockedInAnotherRegion(t *testing.T, edit func(*node.Config)) {
 	fixture.InRegions(t, fixture.ThreeRegions(), func(c *node.Config) {
 		fixture.WithUserTokens(c)
-		c.Routes = map[string]node.Route{"api": {URL: "http://10.0.0.7", IsolateUsers: new(true)}}
+		edit(c)
 	}, func(t *testing.T, g *fixture.Regional) {
 		g.Fleet.Net.MachineAt("alias.test", "10.0.0.7")
 		backend := g.Fleet.Target("alias.test")

@@ -1,5 +1,6 @@
-// Package fence keeps the requests of user tokens away from the backends of routes that limit or isolate users. A job for such a
-// backend would escape both. A request's context carries the Fence to package egress, which applies it to each redirect and connection.
+// Package fence limits where the requests of user tokens go. PublicOnly keeps them from private addresses. A Fence
+// keeps them from the backends of routes that limit or isolate users, because a job for such a backend would escape
+// both. A request's context carries these rules to package egress, which applies them to each redirect and connection.
 package fence
 
 import (
@@ -75,13 +76,13 @@ func FromContext(ctx context.Context) *Fence {
 	return f
 }
 
-// AddressOf returns the host:port of an http or https URL, or "" if the URL has no host.
+// AddressOf returns the host:port of an HTTP or WebSocket URL, or "" if the URL has no host.
 func AddressOf(rawURL string) string {
 	u, err := url.Parse(rawURL)
 	switch {
 	case err != nil || u.Host == "":
 		return ""
-	case u.Scheme == "https":
+	case u.Scheme == "https", u.Scheme == "wss":
 		return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))
 	}
 	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "80"))

@@ -19,6 +19,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/discovery"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -61,6 +62,10 @@ func New(c Config) *Checker {
 	return &Checker{cfg: c, targets: discovery.Cache[schemas]{Capacity: maxTargets}}
 }
 
+// publicOnlySuffix gives the jobs of user tokens cache entries of their own. They must not see a private target's
+// schemas, and their blocked fetch must not turn off the check of other jobs.
+const publicOnlySuffix = " public"
+
 // Check returns a fault of kind Mismatch if the body of r does not match the schema of its route. Check may wait for the target's
 // metadata for up to discovery.Timeout. It returns a fault of kind Overloaded while other requests hold the memory or the
 // validator that it needs.
@@ -73,9 +78,14 @@ func (c *Checker) Check(ctx context.Context, r *job.Request) error {
 	if err != nil || origin == "" {
 		return nil // a pool job has no URL
 	}
-	s := c.targets.Load(origin)
+	key := origin
+	if r.PublicOnly {
+		key += publicOnlySuffix
+		ctx = fence.PublicOnly(ctx, "")
+	}
+	s := c.targets.Load(key)
 	if !s.fresh() {
-		s = c.targets.Update(ctx, origin, func(s *schemas) *schemas {
+		s = c.targets.Update(ctx, key, func(s *schemas) *schemas {
 			if s.fresh() {
 				return s
 			}
@@ -149,8 +159,10 @@ func (w watcher) Do(ctx context.Context, call dispatch.Call) (dispatch.Outcome, 
 }
 
 func (c *Checker) announced(origin, hash string) {
-	s := c.targets.Load(origin)
-	if s != nil && s.hash != "" && s.hash != hash && time.Since(s.fetchedAt) > minAge && c.targets.Drop(origin, s) {
-		c.cfg.Changed(origin)
+	for _, key := range [...]string{origin, origin + publicOnlySuffix} {
+		s := c.targets.Load(key)
+		if s != nil && s.hash != "" && s.hash != hash && time.Since(s.fetchedAt) > minAge && c.targets.Drop(key, s) {
+			c.cfg.Changed(origin)
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 )
 
@@ -109,6 +110,8 @@ func (s *Signer) probe(ctx context.Context, origin string, r receiver) *receiver
 		s.handshakes.WithLabelValues(resultUnsupported).Inc()
 		r.trust = nil
 		return &r
+	case errors.Is(err, errNoMetadata) && errors.As(err, new(*egress.BlockedError)):
+		r.nextProbe = r.checkedAt // a user's blocked webhook must not leave another client's unsigned
 	case errors.Is(err, errNoMetadata) && outbound.Unsent(err), errors.Is(ctx.Err(), context.Canceled):
 		r.nextProbe = r.checkedAt.Add(unreachableInterval)
 	case errors.Is(err, errNoMetadata):
