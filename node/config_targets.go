@@ -79,7 +79,7 @@ type Route struct {
 	Backends *[]Backend
 
 	// IsolateUsers, on a route whose backends have API keys, limits a user token to running models and to its own objects.
-	// nil means false, with a warning on a node that has user tokens. See docs/operate/security.md.
+	// nil does so too, but spares API tokens, other APIs and objects without an owner. See docs/operate/security.md.
 	IsolateUsers *bool
 	// Users holds limits by user ID. The entry "*" applies to each user separately. It is a pointer so that Route is comparable.
 	Users *map[string]UserLimits
@@ -156,7 +156,6 @@ func (c *Config) readFile(r *settings.Report) (blank bool) {
 	c.Targets, c.Webhooks = targetsOf(f.Targets), targetsOf(f.Webhooks)
 	c.Routes = convertValues(f.Routes, routeOf)
 	c.checkBackendKeys(r)
-	c.warnOfSharedAccounts(r)
 	c.warnOfUnknownUsers(r)
 	return f.Blank
 }

@@ -94,16 +94,3 @@ func (c *Config) warnOfUnknownUsers(r *settings.Report) {
 func (c *Config) hasUserTokens() bool {
 	return len(c.Auth.UserTokens) > 0 || c.Auth.UserTokensFile != ""
 }
-
-// warnOfSharedAccounts reports the routes on which users reach more than the operator may expect.
-func (c *Config) warnOfSharedAccounts(r *settings.Report) {
-	routes := c.viaRoutes()
-	for _, name := range slices.Sorted(maps.Keys(routes)) {
-		route, key := routes[name], "routes."+name+".isolate_users"
-		undecided := route.HasKeys && route.IsolateUsers == nil
-		if undecided && c.hasUserTokens() {
-			r.Warnf(key, "not set, so every user token reaches the provider's whole account, including other users' files and "+
-				"stored responses; set it to true, or to false to share the account")
-		}
-	}
-}

@@ -57,7 +57,7 @@ type modelWiring struct {
 	peers *peerParts
 }
 
-// build creates the guard of the routes with isolate_users. It exists without such a route too, because a reload may add one.
+// build creates the guard of the routes that isolate users. It exists without such a route too, because a reload may add one.
 func (w *modelWiring) build(context.Context) error {
 	table := owners.NewTable(w.storage.pairs)
 	w.isolation = &isolation.Guard{Owners: table}
@@ -125,7 +125,9 @@ func (w *modelWiring) addOwnerSharing(ctx context.Context) {
 	w.register(feature{Name: "object owner sharing", Run: syncer.Run, Routes: routes, Stop: flushOnStop(syncer.Flush)})
 }
 
-func (w *modelWiring) isolatesUsers() bool { return w.currentRoutes().IsolatesUsers() }
+func (w *modelWiring) isolatesUsers() bool {
+	return w.currentRoutes().IsolatesUsers(w.cfg.hasUserTokens())
+}
 
 // addRevocations ends what a user who has lost the last token could still spend through a route. It must be added before the server
 // reads the tokens.

@@ -67,7 +67,7 @@ func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelop
 		h.markServed(header)
 		return writeJSON(w, http.StatusOK, json.RawMessage(list))
 	}
-	if route.Isolates() && !mark.On(s.Request) {
+	if access, _ := mark.Of(s.Request); route.Isolates() && (access == "" || access.IsLenient()) {
 		err = &statusError{http.StatusForbidden, "the route has isolate_users in region " + h.Region + ", but not in the region of the call"}
 		return h.viaError(w, r, err)
 	}

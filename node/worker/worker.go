@@ -50,7 +50,7 @@ type Config struct {
 	NodeID string
 	// Payloads is required if the payload of a job is withheld.
 	Payloads *payload.Holder
-	// Isolation is required if a job is the call of a route with isolate_users.
+	// Isolation is required if a job is the call of a route that isolates its users.
 	Isolation *isolation.Guard
 	// Confine returns the context for the request of a job that has job.Request.Confined. It may be nil.
 	Confine func(context.Context) context.Context

@@ -68,6 +68,12 @@ func kindInOutput(opKind string, path []byte) string {
 	return kind
 }
 
+// MayCite reports whether an operation's response may name an object that it has not created. A model cites the files
+// that it has read in the same way as those that it has written.
+func MayCite(op Operation, ref Ref) bool {
+	return ref.Kind == files && (outputAt[op.Kind] != nil || op.Kind == "threads")
+}
+
 // Watch passes each object that a successful response issues to found, before the body returns the end of its member.
 func Watch(op Operation, resp *http.Response, found func(Ref)) {
 	if resp.StatusCode/100 != 2 || op.Action != Create && op.Action != Use {

@@ -40,9 +40,9 @@ func (g *Guard) admitNamed(rt mux.Route, r *http.Request) (admitted *http.Reques
 	default:
 		admitted, e = g.check(rt, r)
 	}
-	if e == nil && route.Isolates() {
+	if e == nil {
 		namesUser := r.Header.Get(userHeader) != "" || r.Header.Get(userAlias) != ""
-		admitted = g.exemptAdmin(rt, admitted, namesUser)
+		admitted = g.markIsolation(rt, route, admitted, namesUser)
 	}
 	return admitted, e
 }

@@ -1,5 +1,6 @@
 // Package isolation enforces isolate_users: a user may run models and use the objects that the user has created, and nothing else.
-// See docs/operate/security.md.
+// Without that setting, a route with API keys is lenient: a user may also name the objects that have no owner. See
+// docs/operate/security.md.
 //
 // Admit checks a call before it becomes a job, and marks it. Wrap makes the attempts of a marked call: it records the
 // owners of new objects, filters lists and checks the messages of a WebSocket. A job's stored response is therefore filtered too.
@@ -36,33 +37,44 @@ type Guard struct {
 	Peers *owners.Syncer
 }
 
-// Admit checks and marks a call to a route that isolates its users. base is the route's URL, if it has one. The error is or wraps a fault.
-func (g *Guard) Admit(ctx context.Context, q *job.Request, base string, decoding *contentcoding.Limiter) error {
+// Admit checks and marks a call to a route that isolates its users. base is the route's URL, if it has one. The error
+// is or wraps a fault.
+func (g *Guard) Admit(
+	ctx context.Context, q *job.Request, base string, lenient bool, decoding *contentcoding.Limiter,
+) error {
 	path, _, _ := strings.Cut(strings.TrimPrefix(q.URL, base), "?")
-	if access, _ := mark.Of(q); access != "" {
+	if access, _ := mark.Of(q); access != "" && access != mark.User {
 		mark.Set(q, access, path)
 		return nil
 	}
 	op := objects.OperationOf(q.Method, path)
 	if op.Action == objects.Manage {
-		return &ForbiddenError{fmt.Sprintf("%.16s %.200s requires an admin token, because the route %s has isolate_users, "+
-			"which lets a user only run models and use the user's own objects", q.Method, path, q.Route)}
+		return &ForbiddenError{fmt.Sprintf("%.16s %.200s requires an admin token, because the route %s lets a user "+
+			"only run models and use the user's own objects; see isolate_users", q.Method, path, q.Route)}
 	}
 	request, err := read(op, q, decoding)
 	if err != nil {
-		return fault.New(fault.Invalid, "the route %s has isolate_users, so %.300v", q.Route, err)
+		return fault.New(fault.Invalid, "the route %s isolates its users (isolate_users), so %.300v", q.Route, err)
 	}
-	if err := g.callerOf(q).check(ctx, request.Refs); err != nil {
+	if err := g.callerOf(q, lenient).check(ctx, request.Refs); err != nil {
 		return err
 	}
-	access := mark.Checked
-	if !request.Stores {
-		access = mark.CheckedUnstored
-	}
-	mark.Set(q, access, path)
+	mark.Set(q, checkedAccess(lenient, request.Stores), path)
 	// Compression would hide the messages of a WebSocket.
 	q.Headers = slices.DeleteFunc(q.Headers, func(h job.Header) bool { return h.Name == "Sec-Websocket-Extensions" })
 	return nil
+}
+
+func checkedAccess(lenient, stores bool) mark.Access {
+	switch {
+	case lenient && stores:
+		return mark.Lenient
+	case lenient:
+		return mark.LenientUnstored
+	case stores:
+		return mark.Checked
+	}
+	return mark.CheckedUnstored
 }
 
 // read returns what a request says about objects. It fails if the provider might read the request differently.
@@ -94,10 +106,12 @@ type caller struct {
 	user owners.Key
 	// scope keeps the IDs of different providers apart. Routes with one pool share it.
 	scope string
+	// lenient allows the objects that have no owner, such as those from before the route isolated its users.
+	lenient bool
 }
 
-func (g *Guard) callerOf(q *job.Request) caller {
-	return caller{g, owners.KeyOf(q.UserID), cmp.Or(q.PoolID, q.Route)}
+func (g *Guard) callerOf(q *job.Request, lenient bool) caller {
+	return caller{g, owners.KeyOf(q.UserID), cmp.Or(q.PoolID, q.Route), lenient}
 }
 
 func (c caller) keyOf(ref objects.Ref) owners.Key { return owners.KeyOf(c.scope, ref.Kind, ref.ID) }
@@ -132,7 +146,7 @@ func (c caller) check(ctx context.Context, refs map[objects.Ref]bool) error {
 		r, known := found[c.keyOf(ref)]
 		atProvider := known && !r.Unstored
 		harmless := !atProvider && !needed
-		if r.User == c.user || harmless {
+		if r.User == c.user || harmless || c.lenient && !known {
 			continue
 		}
 		if !c.alsoGot(ctx, ref) {

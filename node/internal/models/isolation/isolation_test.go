@@ -25,7 +25,7 @@ func TestCompressedBodyIsReadToItsEndOrRejected(t *testing.T) {
 	g := &Guard{Owners: owners.NewTable(nil)}
 	for limit, want := range map[int64]fault.Kind{100_000: fault.Invalid, 300_000: fault.NotFound} {
 		q := &job.Request{Method: "POST", URL: "/responses", Body: body.Bytes(), Headers: []job.Header{{Name: "Content-Encoding", Value: "gzip"}}}
-		if err := g.Admit(t.Context(), q, "", &contentcoding.Limiter{MaxBytes: limit}); !fault.Is(err, want) {
+		if err := g.Admit(t.Context(), q, "", false, &contentcoding.Limiter{MaxBytes: limit}); !fault.Is(err, want) {
 			t.Errorf("with a limit of %d bytes: got %v, want %v", limit, err, want)
 		}
 	}
@@ -81,7 +81,7 @@ func TestNextTurnMayRepeatTheItemsOfAnUnstoredResponse(t *testing.T) {
 		{"bob", `{"input":[{"type":"reasoning","id":"rs_1","encrypted_content":"from bob"}]}`, true},
 	} {
 		q := &job.Request{UserID: tt.user, Route: "llm", Method: "POST", URL: "/responses", Body: []byte(tt.body)}
-		if err := g.Admit(t.Context(), q, "", &contentcoding.Limiter{}); (err == nil) != tt.allowed {
+		if err := g.Admit(t.Context(), q, "", false, &contentcoding.Limiter{}); (err == nil) != tt.allowed {
 			t.Errorf("%s sends %s: got the error %v", tt.user, tt.body, err)
 		}
 	}
@@ -94,7 +94,7 @@ func TestUsersWhoGotTheSameItemIDMayBothSendItBack(t *testing.T) {
 	}
 	for user, allowed := range map[string]bool{"ada": true, "bob": true, "cy": false} {
 		q := &job.Request{UserID: user, Route: "llm", Method: "POST", URL: "/responses", Body: []byte(`{"input":[{"id":"msg_7","content":"Hi"}]}`)}
-		if err := g.Admit(t.Context(), q, "", &contentcoding.Limiter{}); (err == nil) != allowed {
+		if err := g.Admit(t.Context(), q, "", false, &contentcoding.Limiter{}); (err == nil) != allowed {
 			t.Errorf("%s: got the error %v", user, err)
 		}
 	}

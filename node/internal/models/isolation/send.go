@@ -57,7 +57,8 @@ type attempt struct {
 func (g *Guard) Wrap(next Sender, j *job.Job) Sender {
 	q := &j.Request
 	access, path := mark.Of(q)
-	a := &attempt{caller: g.callerOf(q), next: next, job: j, op: objects.OperationOf(q.Method, path), access: access}
+	a := &attempt{next: next, job: j, op: objects.OperationOf(q.Method, path), access: access}
+	a.caller = g.callerOf(q, access.IsLenient())
 	a.deletes = q.Method == http.MethodDelete && a.op.Part == ""
 	return a
 }
@@ -95,8 +96,11 @@ func (a *attempt) Do(ctx context.Context, c dispatch.Call) (out dispatch.Outcome
 // record makes the user the owner of an object in a response. Only its creation takes an object from another user: Gemini lets
 // a client name a file, and the name is free again when that file has expired.
 func (a *attempt) record(ctx context.Context, ref objects.Ref) {
+	if a.lenient && a.mayBeShared(ctx, ref) {
+		return
+	}
 	keep, expires := retention[ref.Kind]
-	unstored := a.access == mark.CheckedUnstored && expires
+	unstored := a.access.IsUnstored() && expires
 	if unstored && ref.Kind != objects.Items { // the next turn repeats the items, and some have only an ID
 		return
 	}
@@ -120,6 +124,20 @@ func (a *attempt) record(ctx context.Context, ref objects.Ref) {
 		r.Expires = now.Add(keep).Unix()
 	}
 	a.Owners.Set(a.job.ID, k, r)
+}
+
+// mayBeShared reports whether an object in a response may be an older one without an owner. Recording it would take it
+// from the other users.
+func (a *attempt) mayBeShared(ctx context.Context, ref objects.Ref) bool {
+	if objects.MayCite(a.op, ref) {
+		return true
+	}
+	if a.op.Action != objects.Use {
+		return false
+	}
+	used := a.keyOf(a.op.Ref)
+	found, _ := a.Owners.Get(ctx, used) // an error records nothing
+	return found[used].User != a.user
 }
 
 // list returns the next page that has objects of the user, without any others. An SDK would take an empty page for the last.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -49,7 +50,8 @@ func (r *Route) isFromOwnPage(q *job.Request) bool {
 
 // assumesModels reports whether a request is a model call whatever its path.
 func (r *Route) assumesModels(q *job.Request) bool {
-	return r.traits.onlyModels || q.BatchLine != nil || slices.ContainsFunc(q.Headers, isFromSDK)
+	return r.traits.onlyModels || q.BatchLine != nil || slices.ContainsFunc(q.Headers, isFromSDK) ||
+		r.IsolatesByDefault() && mark.On(q) && r.hasProviderPath(q)
 }
 
 func (r *Route) matchHead(q *job.Request) modelapi.Match {

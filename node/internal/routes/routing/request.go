@@ -94,7 +94,8 @@ func (route *Route) jobHeaders(h http.Header, async bool) []job.Header {
 	headers := make([]job.Header, 0, len(h))
 	for name, values := range httpcopy.EndToEnd(h) {
 		switch {
-		case name == KeyPlacesHeader && route.HasKeys, name == mark.Header && route.Isolates(), name == forwarded.Header:
+		case name == KeyPlacesHeader && route.HasKeys, name == forwarded.Header:
+		case name == mark.Header && (route.Isolates() || route.IsolatesByDefault()):
 		case IsNodeHeader(name):
 			continue
 		case async && name == "Accept-Encoding": // the result is read as JSON text from GET /jobs/{id}

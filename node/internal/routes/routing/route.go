@@ -90,9 +90,6 @@ func (r *Route) useKeysOf(backends []Backend) {
 	r.keyHeaders = keyHeadersOf(backends)
 }
 
-// Isolates reports whether isolate_users is true.
-func (r *Route) Isolates() bool { return r.IsolateUsers != nil && *r.IsolateUsers }
-
 // HasRegions reports whether the route lists other regions among its backends.
 func (r *Route) HasRegions() bool {
 	return slices.ContainsFunc(r.Backends, func(b Backend) bool { return b.Regions != nil })

@@ -9,8 +9,10 @@ func (routes Table) HasSites() bool {
 	return routes.has(func(r *Route) bool { return r.Listen != "" || r.PlainHTTP })
 }
 
-// IsolatesUsers reports whether a route has isolate_users.
-func (routes Table) IsolatesUsers() bool { return routes.has((*Route).Isolates) }
+// IsolatesUsers reports whether a route isolates its users, on a node with or without user tokens.
+func (routes Table) IsolatesUsers(userTokens bool) bool {
+	return routes.has((*Route).Isolates) || userTokens && routes.has((*Route).IsolatesByDefault)
+}
 
 // HasUserLimits reports whether a route limits its users.
 func (routes Table) HasUserLimits() bool {

@@ -18,7 +18,18 @@ func withIsolation(c *node.Config) {
 	c.Routes["api"] = route
 }
 
+func withDefaultIsolation(c *node.Config) {
+	route := c.Routes["api"]
+	route.IsolateUsers = nil
+	c.Routes["api"] = route
+}
+
 func TestIsolationCoversStoredResultsAndRoutesOfOnePool(t *testing.T) {
+	checkStoredResultsAreIsolated(t, withIsolation)
+	checkStoredResultsAreIsolated(t, withDefaultIsolation)
+}
+
+func checkStoredResultsAreIsolated(t *testing.T, isolation func(*node.Config)) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		s.Target.Answer(func(nodetest.Request) nodetest.Reply {
 			return nodetest.Text(`{"id":"file-ada","data":[{"id":"file-ada"}]}`)
@@ -32,10 +43,15 @@ func TestIsolationCoversStoredResultsAndRoutesOfOnePool(t *testing.T) {
 			s.Node.WaitIdle()
 			s.As("bob", "GET", "/jobs/"+list.ID()+"/response", "").Want(t, 200, `{"data":[]}`)
 		}
-	}, fixture.KeyedRoute(), fixture.WithUserTokens, withIsolation)
+	}, fixture.KeyedRoute(), fixture.WithUserTokens, isolation)
 }
 
 func TestIsolationHoldsAcrossAHop(t *testing.T) {
+	checkIsolationAcrossAHop(t, withIsolation)
+	checkIsolationAcrossAHop(t, withDefaultIsolation)
+}
+
+func checkIsolationAcrossAHop(t *testing.T, isolation func(*node.Config)) {
 	fixture.PlaySpill(t, []string{"ord", "iad"}, func(t *testing.T, s *fixture.SpillFleet) {
 		s.GPUs["ord"].Stop()
 		s.Answer("iad", nodetest.Text(`{"id":"resp_1"}`))
@@ -50,7 +66,7 @@ func TestIsolationHoldsAcrossAHop(t *testing.T) {
 				t.Errorf("the backend got the headers %s", text)
 			}
 		}
-	}, fixture.WithUserTokens, withIsolation, func(c *node.Config) { (*c.Routes["api"].Backends)[0].APIKey = fixture.PlantedKey })
+	}, fixture.WithUserTokens, isolation, func(c *node.Config) { (*c.Routes["api"].Backends)[0].APIKey = fixture.PlantedKey })
 }
 
 func TestVaryingTheAPIKeyBuysNoLargerShare(t *testing.T) {

@@ -1,5 +1,5 @@
-// Package mark labels the calls of routes with isolate_users. The label is a header, so that it stays with its call in a batch, a
-// handoff and a hop to another region.
+// Package mark labels the calls of routes that isolate their users. The label is a header, so that it stays with its
+// call in a batch, a handoff and a hop to another region.
 package mark
 
 import (
@@ -24,7 +24,18 @@ const (
 	// Checked has passed the check of its user's access. For CheckedUnstored, the provider also keeps no response.
 	Checked         Access = "checked"
 	CheckedUnstored Access = "checked-unstored"
+	// User is for a user token's call to a route that isolates by default, until the call is checked. It then becomes
+	// Lenient or LenientUnstored, which are like Checked and CheckedUnstored, but may name objects that have no owner.
+	User            Access = "user"
+	Lenient         Access = "lenient"
+	LenientUnstored Access = "lenient-unstored"
 )
+
+// IsLenient reports whether a call may name objects that have no owner.
+func (a Access) IsLenient() bool { return a == Lenient || a == LenientUnstored }
+
+// IsUnstored reports whether the provider keeps no response of a call.
+func (a Access) IsUnstored() bool { return a == CheckedUnstored || a == LenientUnstored }
 
 // Is reports whether h is Header.
 func Is(h job.Header) bool { return h.Name == Header }
@@ -44,3 +55,6 @@ func Set(q *job.Request, access Access, path string) {
 	q.Headers = append(slices.DeleteFunc(slices.Clone(q.Headers), Is), job.Header{Name: Header, Value: string(access) + " " + path})
 	slices.SortStableFunc(q.Headers, func(a, b job.Header) int { return strings.Compare(a.Name, b.Name) })
 }
+
+// Remove removes a call's mark. Like Set, it copies the headers.
+func Remove(q *job.Request) { q.Headers = slices.DeleteFunc(slices.Clone(q.Headers), Is) }
