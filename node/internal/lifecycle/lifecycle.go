@@ -77,6 +77,7 @@ type tasks struct {
 	background     *errgroup.Group
 	stopBackground context.CancelFunc
 	debug          *http.Server // nil without a debug port
+	requests       atomic.Int64 // the handlers of Server that are running
 }
 
 // Start starts all goroutines. They take no context, because the shutdown stops them in a fixed order. Either listener may be nil.
@@ -104,6 +105,7 @@ func (n *Node) Start(api, debug net.Listener) <-chan struct{} {
 		}
 	}
 	<-n.Jobs.Started() // otherwise /ready could return 200 while /proxy still falls back to the queue
+	n.Server.Handler = n.countRequests(n.Server.Handler)
 	if api != nil {
 		group.Go(func() error { return serve(n.Server, api) })
 	}
@@ -112,6 +114,22 @@ func (n *Node) Start(api, debug net.Listener) <-chan struct{} {
 		group.Go(func() error { return serve(n.debug, debug) })
 	}
 	return failed.Done()
+}
+
+func (t *tasks) countRequests(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		t.requests.Add(1)
+		defer t.requests.Add(-1)
+		next.ServeHTTP(w, r)
+	})
+}
+
+// awaitRequests waits until the handlers have returned, or until deadline. http.Server.Close only closes their
+// connections, and a handler may still use the store and temporary files.
+func (t *tasks) awaitRequests(deadline time.Time) {
+	for t.requests.Load() > 0 && time.Now().Before(deadline) {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // serve runs a server. It returns nil once the server has been shut down.

@@ -69,8 +69,10 @@ func (n *Node) Shutdown(grace time.Duration) error {
 		step{"requests", func() error { <-served; <-servedEmbedded; return nil }})
 	stopServing()
 	n.Embedded.Close()
+	handlersEnd := time.Now().Add(min(time.Until(plan.servers), MaxPhaseTime))
 	servers := runPhase(plan.servers, log,
 		step{"server", n.Server.Close}, step{"debug server", n.closeDebug}, step{"background tasks", n.background.Wait})
+	n.awaitRequests(handlersEnd)
 	left := n.Unfinished()
 	features := runPhase(plan.features, log, n.stopSteps(plan.features)...)
 	late := runPhase(plan.late, log, step{"late attempts", n.queues.Wait})
