@@ -18,7 +18,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	status, site := http.StatusSwitchingProtocols, sitesession.FromContext(r.Context())
 	if rejected := s.handshake(w, r); rejected != nil {
 		status = rejected.status
-		onSocket := site != nil && r.URL.Query().Get(protocol.ParamOnGap) == protocol.OnGapMessage
+		onSocket := rejected.body.Reason == protocol.ReasonBackendRefused // as for a socket that is already open
+		if site != nil {
+			onSocket = r.URL.Query().Get(protocol.ParamOnGap) == protocol.OnGapMessage
+		}
 		if !onSocket || s.closeWith(w, r, rejected.message()) != nil {
 			rejected.write(w)
 		}
@@ -72,8 +75,11 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 	var rejected *rejection
 	var err error
 	if q.site == nil {
-		state, err = s.open(r.Context(), &q)
-	} else if state, rejected, err = s.openSite(w, r, &q, sess); rejected != nil {
+		state, rejected, err = s.openOwned(r, &q, sess)
+	} else {
+		state, rejected, err = s.openSite(w, r, &q, sess)
+	}
+	if rejected != nil {
 		return false, rejected
 	}
 	if err != nil {
@@ -98,7 +104,7 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 	if sess.NeedsTicket(state) {
 		if ticket = s.shared.Scheduler.TryJoin(q.upstream.Host); ticket == nil {
 			s.release(place)
-			return false, atCeiling("websocket_waiting", "too many sockets wait for a backend connection", s.cfg.MaxWaiting)
+			return false, s.tooManyWaiting()
 		}
 	}
 	client, err := socket.Accept(w, r, q.sessionOptions(s.options))

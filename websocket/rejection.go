@@ -75,6 +75,10 @@ func atCeiling(reason, detail string, limit int) *rejection {
 	return overloaded(&Overload{Reason: reason, Detail: detail, Limit: int64(limit), Current: int64(limit)})
 }
 
+func (s *Server) tooManyWaiting() *rejection {
+	return atCeiling("websocket_waiting", "too many sockets wait for a backend connection", s.cfg.MaxWaiting)
+}
+
 // replayGap describes what a transcript still has to a client that it cannot serve without a loss.
 func replayGap(b transcript.Bounds) protocol.Envelope {
 	e := protocol.Envelope{

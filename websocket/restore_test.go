@@ -102,9 +102,18 @@ func record(t *testing.T, s transcript.Store, letters string) {
 // replay returns the IDs of the events that a client gets after a cursor, or "gap", and its cursor afterwards.
 func replay(t *testing.T, s transcript.Store, after protocol.Cursor) (ids string, _ protocol.Cursor) {
 	t.Helper()
+	backend := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if conn, err := ws.Accept(w, r, &ws.AcceptOptions{Subprotocols: []string{protocol.Subprotocol}}); err == nil {
+			conn.Read(t.Context())
+			conn.CloseNow()
+		}
+	}))
+	defer backend.Close()
 	server := websocket.New(websocket.Config{
 		Store: s, DefaultUpstream: "ws://backend", StoreTimeout: time.Minute, HandshakeTimeout: time.Minute,
-		Dial: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed },
+		Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, backend.Listener.Addr().String())
+		},
 	})
 	defer func() { <-server.Shutdown(0, time.Minute) }()
 	front := httptest.NewServer(server)

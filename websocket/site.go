@@ -17,10 +17,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
-// loginCheckTime is how long a backend gets to close a socket that would read a named session. Many check the login only after
-// the upgrade.
-const loginCheckTime = 250 * time.Millisecond
-
 // noPings is the ping interval towards a site's backend. A browser sends none, so a backend may read nothing while it works.
 const noPings = 10 * 365 * 24 * time.Hour
 
@@ -74,6 +70,8 @@ func (s *Server) target(r *http.Request, q request) session.Target {
 	if q.site == nil {
 		t.Header = forwardedHeader(r.Header)
 		t.Header.Set(protocol.HeaderSessionID, q.session)
+		t.Owner = ownerOf(q, t.Header)
+		t.Default = s.isDefault(q.upstream)
 		return t
 	}
 	dialer := &socket.Dialer{Options: s.shared.Dialer.Options, DialContext: q.site.Dial, Raw: true, Subprotocols: q.subprotocols}
@@ -142,7 +140,7 @@ func (s *Server) askBackend(w http.ResponseWriter, r *http.Request, q request, s
 	}
 	var closed *websocket.CloseError
 	if hasHistory {
-		closed = conn.AwaitClose(loginCheckTime)
+		closed = conn.AwaitClose(session.LoginCheckTime)
 	}
 	q.site.shutOut = closed != nil && q.relay && q.site.oneConnection && !q.resumes() && !sess.FollowsOnly()
 	if closed != nil && !q.site.shutOut {

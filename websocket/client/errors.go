@@ -45,8 +45,9 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("the backend refused the connection with status %d", e.Status)
 }
 
-// CloseError reports a close frame. Run returns it for the backend's codes 4000 to 4999, for 1009 (a command exceeded
-// the node's size limit), and for 1000 if the node gave up on the backend. Run retries all other codes.
+// CloseError reports a close frame. Run returns it for the backend's codes 4000 to 4999, for 4409 (a socket with
+// other credentials has taken over), for 1009 (a command exceeded the node's size limit), and for 1000 if the node gave
+// up on the backend. Run retries all other codes.
 type CloseError struct {
 	Code   int
 	Reason string

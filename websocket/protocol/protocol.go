@@ -130,6 +130,8 @@ const (
 	ReasonGraceExpired Reason = "grace_expired"
 	// ReasonHoldLimit means that the node already held its maximum of connections without a client.
 	ReasonHoldLimit Reason = "hold_limit"
+	// ReasonReplaced means that the backend has accepted a socket of the session with other credentials.
+	ReasonReplaced Reason = "replaced"
 )
 
 // Close codes that a node sends.
@@ -141,6 +143,8 @@ const (
 	CloseTryAgainLater = 1013 // reconnect; the close reason is a JSON object with reason and stream_id
 	// CloseRefusedBase plus the backend's HTTP status, so 4401 or 4403, follows the error backend_refused.
 	CloseRefusedBase = 4000
+	// CloseReplaced means that a socket with other credentials has taken over the session. Do not reconnect at once.
+	CloseReplaced = 4409
 )
 
 // EndsSession reports whether a close code from a backend or a client is passed on to the other side: 1000 and 4000 to 4999.

@@ -98,6 +98,7 @@ func (b *backend) backOff(reason protocol.Reason, delay time.Duration) *schedule
 		b.life.End(ending{cause: string(reason)})
 	}
 	b.backingOff = true
+	b.recorder.StartRecording() // of the commands that it has withheld
 	b.mon.Unlock()
 	if b.life.Connecting.Err() != nil {
 		return nil
@@ -123,6 +124,7 @@ func (b *backend) giveUp(reason protocol.Reason, status int, detail string) {
 	e := ending{cause: string(reason), code: protocol.CloseNormal, reason: string(reason), flush: true}
 	if status != 0 {
 		e.code = websocket.StatusCode(protocol.CloseRefusedBase + status)
+		b.recorder.DropUnaccepted()
 	} else {
 		b.tracker.MarkEarlierLosses(false) // after a rejection the client returns, and the backend may still resend
 	}
@@ -138,6 +140,7 @@ func (b *backend) attach(conn *socket.Conn, r response, ticket *scheduler.Ticket
 	conn.Monitor(func() {}, func() {})
 	b.mon.Lock()
 	defer b.mon.Unlock()
+	b.acceptIfKept(conn)
 	var subprotocol string
 	if b.raw {
 		b.received = 0

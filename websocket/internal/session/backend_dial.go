@@ -33,15 +33,35 @@ func (b *backend) dial() (_ *socket.Conn, r response, _ error) {
 		lastID = b.recorder.LastEventID()
 	}
 	b.mon.Unlock()
+	if d := b.adopted.Swap(nil); d != nil {
+		return d.conn, d.response, nil
+	}
 	if b.atSite() {
 		return b.dialSite()
 	}
-	ctx, cancel := context.WithTimeout(b.life.Connecting, b.HandshakeTimeout)
+	conn, resp, reached, err := b.Handshake(b.life.Connecting, lastID, start) //nolint:bodyclose // Dial closes it
+	if resp != nil {
+		r = response{resp.StatusCode, resp.Header}
+	}
+	if err != nil {
+		b.mon.Lock()
+		defer b.mon.Unlock()
+		b.tracker.RecordFailedDial(reached && resp == nil)
+	}
+	return conn, r, err
+}
+
+// Handshake opens a connection and reports the outcome to the scheduler. reached means that the backend may have got
+// the request. The caller must not hold the monitor.
+func (b *backend) Handshake(
+	parent context.Context, lastID string, start time.Time,
+) (_ *socket.Conn, _ *http.Response, reached bool, _ error) {
+	ctx, cancel := context.WithTimeout(parent, b.HandshakeTimeout)
 	defer cancel()
 	if lastID != "" {
 		b.target.Header.Set(protocol.HeaderLastMessageID, escapeID(lastID))
 	}
-	dialer, reached := b.Dialer, false
+	dialer := b.Dialer
 	dialer.Raw, dialer.Subprotocols = b.raw, b.target.Subprotocols
 	dialer.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		if b.SessionContext != nil {
@@ -51,7 +71,8 @@ func (b *backend) dial() (_ *socket.Conn, r response, _ error) {
 		reached = err == nil
 		return conn, err
 	}
-	conn, resp, err := dialer.Dial(ctx, b.target.URL, b.target.Header) //nolint:bodyclose // Dial closes it
+	conn, resp, err := dialer.Dial(ctx, b.target.URL, b.target.Header)
+	var r response
 	if resp != nil {
 		r = response{resp.StatusCode, resp.Header}
 		// A value that is missing or malformed parses as 0, which Advertise ignores.
@@ -62,26 +83,18 @@ func (b *backend) dial() (_ *socket.Conn, r response, _ error) {
 	if err == nil {
 		b.Scheduler.Succeeded(b.target.Host, time.Since(start))
 		b.Metrics.CountDial(true)
-		return conn, r, nil
-	}
-	if b.life.Connecting.Err() == nil {
+	} else if parent.Err() == nil {
 		if !r.refused() && !b.Blocked(err) {
 			b.Scheduler.Failed(b.target.Host) // One client's bad credentials must not slow down the others.
 		}
 		b.Metrics.CountDial(false)
 		b.Warn("websocket backend handshake failed", "backend", b.target.Host, "error", err)
 	}
-	b.mon.Lock()
-	defer b.mon.Unlock()
-	b.tracker.RecordFailedDial(reached && resp == nil)
-	return nil, r, err
+	return conn, resp, reached, err
 }
 
 // dialSite is dial for a route, which has its own timeouts and reports its own failures.
 func (b *backend) dialSite() (_ *socket.Conn, r response, _ error) {
-	if d := b.adopted.Swap(nil); d != nil {
-		return d.conn, d.response, nil
-	}
 	conn, resp, err := b.site.Dialer.Dial(b.life.Connecting, b.target.URL, nil) //nolint:bodyclose // Dial closes it
 	if resp != nil {
 		r = response{resp.StatusCode, resp.Header}

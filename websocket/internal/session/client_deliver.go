@@ -135,6 +135,9 @@ func (c *client) catchUp() bool {
 		c.recorder.Fail(err)
 		return false
 	}
+	if c.tracker.EndIfReplaced(page.Connections) {
+		return false
+	}
 	c.largePages = sizeOf(page.Entries) > budget.FreeBytes
 	if !c.left {
 		c.dropOnGap(c.merge.Page(request, page))

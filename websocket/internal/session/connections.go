@@ -45,7 +45,10 @@ type connections struct {
 
 	Joins joins `json:"joins,omitzero"`
 
-	markers []transcript.Entry // recorded atomically with the change
+	Owner Owner `json:"owner,omitzero"`
+
+	markers     []transcript.Entry // recorded atomically with the change
+	dropsQueued bool               // the change claims the queued commands, and nobody forwards them
 }
 
 // cause is why a backend connection has ended. Code and Detail are those of its close frame, or Detail describes an invalid message.
@@ -117,8 +120,10 @@ func (c *connections) encode() string {
 // IsLive reports whether a transcript's Connections name a backend connection without a recorded end.
 func IsLive(stored string) bool {
 	c := decodeConnections(stored)
-	return len(c.Open) > 0 || c.Holder != ""
+	return c.isLive()
 }
+
+func (c *connections) isLive() bool { return len(c.Open) > 0 || c.Holder != "" }
 
 func decodeConnections(stored string) (c connections) {
 	if stored != "" && json.Unmarshal([]byte(stored), &c) != nil {

@@ -110,11 +110,12 @@ func (s *Session) updateConnections(ctx context.Context, change func(*connection
 			page, err := s.Store.Read(ctx, s.id, protocol.Cursor{}, 1)
 			c = decodeConnections(page.Connections)
 			before := c
-			if change(&c); err != nil || c.Joins == before.Joins && c.Asked == before.Asked {
+			if change(&c); err != nil || c.Joins == before.Joins && c.Asked == before.Asked && c.Owner == before.Owner {
 				return err
 			}
 			swap := &transcript.Swap{Old: page.Connections, New: c.encode()}
-			receipt, err := s.Store.Append(ctx, s.id, transcript.Batch{Writer: rand.Text(), Seen: page.At(page.Newest), Swap: swap})
+			batch := transcript.Batch{Writer: rand.Text(), Seen: page.At(page.Newest), Swap: swap, Claim: c.dropsQueued}
+			receipt, err := s.Store.Append(ctx, s.id, batch)
 			if err != nil {
 				return err
 			}

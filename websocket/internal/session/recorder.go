@@ -47,7 +47,7 @@ type recorder struct {
 	lastID             string          // of the last ack or event recorded
 	fullSince, retryAt time.Time       // zero while the store takes entries
 	appendingSince     time.Time       // zero between two appends
-	withholdUntil      time.Time       // see withholdsCommands
+	startedAt          time.Time       // see withheldUntil
 	withholdTimer      *time.Timer     // nil until commands are withheld
 }
 
@@ -67,7 +67,7 @@ func (r *recorder) Close() {
 // Start counts the commands that earlier sockets have left in the store.
 func (r *recorder) Start(state transcript.State) {
 	r.queued.count, r.queuedIn = state.Queued, state.Epoch
-	r.withholdUntil = time.Now().Add(r.DeadSocketTime + backendCloseTimeout)
+	r.startedAt = time.Now()
 	if r.site.OneConnection {
 		r.staleUpTo = state.At(state.Newest)
 	}
@@ -131,16 +131,39 @@ func (r *recorder) due() bool {
 // crash makes the client resend them. They are queued after all if this socket ends first, or if the other one outlasts
 // the time in which it would have been found dead.
 func (r *recorder) withholdsCommands() bool {
-	waits := !r.raw && !r.backend.Connected() && r.events.count == 0 && !r.life.Ending()
-	return waits && r.tracker.OpenElsewhere() && time.Now().Before(r.withholdUntil)
+	waits := !r.backend.Connected() && r.events.count == 0 && !r.life.Ending()
+	return waits && time.Now().Before(r.withheldUntil())
+}
+
+// withheldUntil returns when withholdsCommands ends at the latest. It also covers acceptanceWait.
+func (r *recorder) withheldUntil() time.Time {
+	switch {
+	case !r.raw && r.tracker.OpenElsewhere():
+		return r.startedAt.Add(r.DeadSocketTime + backendCloseTimeout)
+	case r.tracker.Unaccepted() && !r.backend.BackingOff() && r.tracker.Current().Generation == 0:
+		return r.startedAt.Add(acceptanceWait)
+	}
+	return time.Time{}
+}
+
+// DropUnaccepted drops the unconfirmed commands after a rejection, unless the backend has accepted the same
+// credentials before.
+func (r *recorder) DropUnaccepted() {
+	if !r.tracker.Unaccepted() {
+		return
+	}
+	for i := range r.inbox {
+		r.commands.remove(&r.inbox[i])
+	}
+	r.inbox = nil
 }
 
 // resumeAfterWithholding starts the worker when withholdsCommands ends at the latest.
 func (r *recorder) resumeAfterWithholding() {
 	if r.withholdTimer != nil {
-		return
+		r.withholdTimer.Stop()
 	}
-	r.withholdTimer = time.AfterFunc(time.Until(r.withholdUntil), func() {
+	r.withholdTimer = time.AfterFunc(time.Until(r.withheldUntil()), func() {
 		r.mon.Lock()
 		defer r.mon.Unlock()
 		r.StartRecording()
@@ -154,7 +177,7 @@ func (r *recorder) record() bool {
 		r.startBypass()
 	}
 	if r.stopped || !r.due() {
-		if len(r.inbox) > 0 {
+		if len(r.inbox) > 0 && !r.stopped {
 			r.resumeAfterWithholding()
 		}
 		return false

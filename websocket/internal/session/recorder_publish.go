@@ -147,15 +147,20 @@ func (r *recorder) LastEventID() string {
 	if r.stopped {
 		return r.lastID
 	}
-	if err := r.findLastID(); err != nil {
+	if err := r.findLastID(r.newest); err != nil {
 		r.Fail(err)
 	}
 	return r.lastID
 }
 
+// LastEventIDUpTo is LastEventID for a session that has not started. It blocks.
+func (r *recorder) LastEventIDUpTo(end protocol.Cursor) (string, error) {
+	err := r.findLastID(end)
+	return r.lastID, err
+}
+
 // findLastID searches the transcript backwards, in growing steps, for the last ack or event. It blocks.
-func (r *recorder) findLastID() error {
-	end := r.newest
+func (r *recorder) findLastID(end protocol.Cursor) error {
 	for step := uint64(4); end.Seq > 0; step = min(4*step, 256) {
 		start := protocol.Cursor{Epoch: end.Epoch, Seq: end.Seq - min(step, end.Seq)}
 		found := false

@@ -9,7 +9,7 @@
 //	client    reads commands from the client's socket, and delivers entries and notices to it
 //	backend   dials, reads events and forwards commands
 //	recorder  appends both directions to the transcript, and passes on what is recorded
-//	tracker   stores which backend connections are open, and marks those that may have lost messages
+//	tracker   stores which backend connections are open, and whose, and marks those that may have lost messages
 //	holder    keeps a raw backend's connection for followers and for a client that may return
 //	follower  uses another socket's connection to a raw backend
 //	bypass    relays both directions while the store is unavailable, if the client has asked for that
@@ -47,6 +47,9 @@ type Target struct {
 	Raw          bool
 	Subprotocols []string
 	Site         Site
+	// Owner is the socket's, and Default means that the operator has chosen the backend. Both are zero at a site.
+	Owner   Owner
+	Default bool
 }
 
 // Session is one client socket. Its exported methods are safe for concurrent use.
@@ -68,7 +71,8 @@ type Session struct {
 	unwatch  func()
 	renewal  *time.Timer // nil unless the store is a transcript.Renewer
 
-	openingAt int64 // the joins.OpeningAt that Join has stored, or 0
+	openingAt      int64 // the joins.OpeningAt that Join has stored, or 0
+	defaultBackend bool  // see Target.Default
 }
 
 // New returns a session that watches its transcript, so that it misses no append after a following Store.Open.
@@ -78,6 +82,7 @@ func New(shared *Shared, id string, target Target) *Session {
 	if h := shared.holderOf(id); h != nil {
 		s.followsOnly = s.raw && h.Draining()
 	}
+	s.defaultBackend = target.Default
 	s.connectParts(target)
 	s.mon.Init(s.recorder.Account)
 	s.life.Init(&s.mon, s.shutDown, s.holder.Review)
@@ -93,7 +98,7 @@ func (s *Session) connectParts(target Target) {
 	*c = client{env: e, recorder: r, tracker: t, holder: h, backlog: lag}
 	*b = backend{env: e, client: c, recorder: r, tracker: t, holder: h, follower: f, outbox: out, backlog: lag, target: target}
 	*r = recorder{env: e, client: c, backend: b, tracker: t, outbox: out, backlog: lag}
-	*t = tracker{env: e, backend: b, recorder: r, holder: h}
+	*t = tracker{env: e, backend: b, recorder: r, holder: h, owner: target.Owner}
 	*h = holder{env: e, backend: b, recorder: r, tracker: t, backlog: lag}
 	s.bypass = &bypass{env: e, client: c, backend: b, recorder: r, holder: h, outbox: out}
 	s.client, s.backend, s.recorder, s.tracker, s.holder = c, b, r, t, h
@@ -114,7 +119,7 @@ func (s *Session) Discard() {
 
 // NeedsTicket reports whether a session that starts from state will dial at once.
 func (s *Session) NeedsTicket(state transcript.State) bool {
-	return !s.atSite() && (!s.raw || decodeConnections(state.Connections).Holder == "")
+	return !s.atSite() && s.adopted.Load() == nil && (!s.raw || decodeConnections(state.Connections).Holder == "")
 }
 
 // Start serves conn from a cursor that state covers. The session takes over the ticket, which is nil unless NeedsTicket.
@@ -137,6 +142,9 @@ func (s *Session) Start(conn *socket.Conn, after protocol.Cursor, state transcri
 	}
 	if !after.IsZero() {
 		s.bypass.ReportLoss(cause{Reason: protocol.ReasonStoreUnavailable}) // in place of the replay
+	}
+	if d := s.adopted.Load(); d != nil {
+		ticket = d.ticket
 	}
 	s.backend.Start(ticket, s.Returning)
 	if !s.raw {

@@ -48,15 +48,17 @@ var connectionLost = ending{
 type dialed struct {
 	conn *socket.Conn
 	response
+	ticket *scheduler.Ticket // nil at a site
 }
 
 // Adopt gives the session a connection to use in place of its first dial. It closes the connection if it needs none.
 func (s *Session) Adopt(conn *socket.Conn, header http.Header) {
-	s.adopted.Store(&dialed{conn, response{http.StatusSwitchingProtocols, header}})
+	s.adopted.Store(&dialed{conn: conn, response: response{http.StatusSwitchingProtocols, header}})
 }
 
 func (e *env) dropAdopted() {
 	if d := e.adopted.Swap(nil); d != nil {
+		d.ticket.Release()
 		go d.conn.Close(websocket.StatusNormalClosure, "")
 	}
 }

@@ -21,12 +21,14 @@ type tracker struct {
 	edits            []func(*connections)
 	edited           int // the number of edits stored
 	storeIgnoresSwap bool
-	open             bool // the session belongs in connections.Open
+	open             bool  // the session belongs in connections.Open
+	owner            Owner // of this socket
 }
 
 // Start takes the state that the handshake has read.
 func (t *tracker) Start(stored string) {
 	t.stored, t.current = stored, decodeConnections(stored)
+	t.owner.Accepted = t.owner.Accepted || t.current.Owner.Accepted
 }
 
 // Current returns the last known state. The caller must not change its map.
@@ -67,11 +69,11 @@ func (t *tracker) Commit(change func(*connections)) {
 // Pending returns the number of changes that are not stored yet.
 func (t *tracker) Pending() int { return len(t.edits) }
 
-// AddEdits adds the pending changes and their markers to a batch. Every batch of a holder is conditional, so that it records
-// and claims nothing after another socket has taken over.
+// AddEdits adds the pending changes and their markers to a batch. Every batch of a holder, and every batch at
+// /websocket, is conditional, so that it records and claims nothing after another socket has taken over.
 func (t *tracker) AddEdits(b *transcript.Batch) {
-	if len(t.edits) == 0 {
-		if t.holder.Active() {
+	if len(t.edits) == 0 && !t.ownerIsDue(t.current.Owner) {
+		if t.holder.Active() || !t.atSite() {
 			b.Swap = &transcript.Swap{Old: t.stored, New: t.stored}
 		}
 		return
@@ -81,6 +83,9 @@ func (t *tracker) AddEdits(b *transcript.Batch) {
 	maps.Copy(next.Open, t.current.Open)
 	for _, change := range t.edits {
 		change(&next)
+	}
+	if t.ownerIsDue(next.Owner) {
+		next.Owner = t.owner
 	}
 	if next.Holder == t.writer {
 		next.Answered = next.Asked
@@ -107,7 +112,7 @@ func (t *tracker) ObserveReceipt(swap *transcript.Swap, r transcript.Receipt) {
 
 // observe takes the stored state and reacts to what other sockets have changed.
 func (t *tracker) observe(stored string) {
-	if stored == t.stored {
+	if stored == t.stored || t.EndIfReplaced(stored) {
 		return
 	}
 	t.stored = stored
@@ -117,6 +122,7 @@ func (t *tracker) observe(stored string) {
 		return
 	}
 	t.current = c
+	t.owner.Accepted = t.owner.Accepted || c.Owner.Accepted
 	if t.raw {
 		t.holder.Observe(c)
 		return

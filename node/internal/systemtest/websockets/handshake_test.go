@@ -3,6 +3,7 @@ package websockets_test
 import (
 	"encoding/json"
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -102,8 +103,8 @@ func TestWebSocketDefaultBackendIsForAllowedOrigins(t *testing.T) {
 		c.WebSocket.DefaultUpstream, c.WebSocket.AllowedOrigins = "ws://backend.test/", []string{"https://app.test"}
 	}, func(_ *testing.T, _ *nodetest.Fleet, n *nodetest.Node, s fixture.WSStage) {
 		unnamed := fixture.WSHeader(protocol.HeaderUpstreamURL, "")
-		for _, origin := range []string{"", n.URL(), "https://app.test"} {
-			s.Open(n.URL(), "session_id=s", unnamed, fixture.WSHeader("Origin", origin))
+		for i, origin := range []string{"", n.URL(), "https://app.test"} {
+			s.Open(n.URL(), "session_id="+strconv.Itoa(i), unnamed, fixture.WSHeader("Origin", origin))
 		}
 		for _, origin := range []string{"https://other.test", "http://app.test", "null", n.URL() + ":81"} {
 			s.Rejected(n.URL(), "session_id=s", 403, "may not use the default backend", unnamed, fixture.WSHeader("Origin", origin))

@@ -47,8 +47,12 @@ func run(t *testing.T, play func(t *testing.T, w *world)) {
 	})
 }
 
-// echo responds to each command with an event of the same ID.
+// echo responds to each command with an event of the same ID. It is unavailable for the token "unchecked".
 func echo(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("Authorization") == "unchecked" {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return
+	}
 	c, err := websocket.Accept(w, r, &websocket.AcceptOptions{Subprotocols: subprotocols})
 	if err != nil {
 		return
@@ -103,6 +107,7 @@ func (w *world) member(provider string, names []string) func(*node.Config) {
 type chat struct {
 	*world
 	id, cursor string
+	token      string
 	commands   int
 }
 
@@ -122,7 +127,7 @@ func (w *world) chatOf(name string, ranking ...string) *chat {
 
 func (c *chat) dial(n *nodetest.Node, wantStatus int) *websocket.Conn {
 	c.t.Helper()
-	header := http.Header{"X-Aqueduct-Upstream-Url": {"ws://chat.test/"}}
+	header := http.Header{"X-Aqueduct-Upstream-Url": {"ws://chat.test/"}, "Authorization": {c.token}}
 	url := fmt.Sprintf("%s/websocket?session_id=%s&after=%s", n.URL(), c.id, c.cursor)
 	conn, resp, err := websocket.Dial(c.t.Context(), url, &websocket.DialOptions{HTTPClient: c.client, Subprotocols: subprotocols, HTTPHeader: header})
 	if resp == nil || resp.StatusCode != wantStatus {

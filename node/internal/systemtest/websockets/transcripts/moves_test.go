@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coder/websocket"
+
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
@@ -184,5 +186,39 @@ func TestDrainKeepsTheTranscriptInWhichTheSessionWentOn(t *testing.T) {
 		})
 		stays.talk(iad)
 		moves.talk(iad)
+	})
+}
+
+func TestCredentialsMoveWithTheirTranscript(t *testing.T) {
+	// check plays a move from one node to another.
+	check := func(c *chat, from, to *nodetest.Node, move func()) {
+		c.token = "ada"
+		c.talk(from)
+		move()
+		c.token = "unchecked"
+		c.dial(to, http.StatusServiceUnavailable)
+		c.token = "ada"
+		start := time.Now()
+		c.dial(to, http.StatusSwitchingProtocols).Close(websocket.StatusGoingAway, "")
+		if took := time.Since(start); took >= 250*time.Millisecond {
+			c.t.Errorf("the handshake took %v, like one that asks the backend", took)
+		}
+		time.Sleep(5 * time.Second)
+		c.token = "renewed"
+		c.talk(to)
+	}
+	run(t, func(_ *testing.T, w *world) {
+		nodes := w.cluster("static", "", "a", "b")
+		check(w.chatOf("s", "a", "b"), nodes[0], nodes[1], func() { nodes[0].Stop() })
+	})
+	run(t, func(t *testing.T, w *world) {
+		ams, iad := w.cluster("static", "ams", "ams")[0], w.cluster("static", "iad", "iad")[0]
+		check(w.chatOf("s"), ams, iad, func() {
+			w.Until(30*time.Second, "the drain is done", func() bool {
+				move, err := iad.Client().DrainRegion(t.Context(), "ams", false)
+				return err == nil && move.Done
+			})
+			ams.Kill(nodetest.ProcessDeath)
+		})
 	})
 }
