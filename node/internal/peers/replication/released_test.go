@@ -29,6 +29,7 @@ const (
 	fixturesV090     = "testdata/v0.9.0/"
 	fixturesV0100    = "testdata/v0.10.0/"
 	fixturesV0110    = "testdata/v0.11.0/"
+	fixturesV0120    = "testdata/v0.12.0/"
 	releasedKey      = "kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk"
 	releasedTarget   = "127.0.0.1:9000"
 	releasedReceiver = "127.0.0.1:9001"
@@ -62,6 +63,10 @@ func TestCopiesOfV0110AreAdoptedAndTheirWorkRuns(t *testing.T) {
 	checkReleasedCopies(t, fixturesV0110, "first", "second", "third")
 }
 
+func TestCopiesOfV0120AreAdoptedAndTheirWorkRuns(t *testing.T) {
+	checkReleasedCopies(t, fixturesV0120, "first", "second", "third")
+}
+
 func TestCopiedUsersOfV060CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV060) }
 func TestCopiedUsersOfV070CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV070) }
 func TestCopiedUsersOfV080CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV080) }
@@ -69,6 +74,7 @@ func TestCopiedUsersOfV090CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fix
 
 func TestCopiedUsersOfV0100CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV0100) }
 func TestCopiedUsersOfV0110CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV0110) }
+func TestCopiedUsersOfV0120CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV0120) }
 
 func TestCopiedUsageOfV0100IsRead(t *testing.T) {
 	written := time.Date(2027, time.January, 3, 8, 0, 0, 0, time.UTC)
@@ -83,9 +89,16 @@ func TestCopiedUsageOfV0100IsRead(t *testing.T) {
 }
 
 func TestCopiedUsageOfV0110IsRead(t *testing.T) {
-	written := time.Date(2027, time.January, 4, 15, 0, 0, 0, time.UTC)
+	checkReleasedVisitors(t, fixturesV0110, time.Date(2027, time.January, 4, 15, 0, 0, 0, time.UTC))
+}
+
+func TestCopiedUsageOfV0120IsRead(t *testing.T) {
+	checkReleasedVisitors(t, fixturesV0120, time.Date(2027, time.January, 5, 9, 0, 0, 0, time.UTC))
+}
+
+func checkReleasedVisitors(t *testing.T, fixtures string, written time.Time) {
 	l, _ := usage.Open(t.Context(), nil, slog.New(slog.DiscardHandler), written) // it has no store that could fail
-	if err := l.CompareCopies(t.Context(), releasedReplicator(t, fixturesV0110), written); err != nil {
+	if err := l.CompareCopies(t.Context(), releasedReplicator(t, fixtures), written); err != nil {
 		t.Fatal(err)
 	}
 	got, err := l.Totals(t.Context(), usage.DayOf(written), usage.Key{Route: "site"})
@@ -168,6 +181,10 @@ func TestBackupsOfV0100RestoreAndTheirWorkRuns(t *testing.T) {
 
 func TestBackupsOfV0110RestoreAndTheirWorkRuns(t *testing.T) {
 	checkReleasedBackups(t, fixturesV0110, "first", "second", "third")
+}
+
+func TestBackupsOfV0120RestoreAndTheirWorkRuns(t *testing.T) {
+	checkReleasedBackups(t, fixturesV0120, "first", "second", "third")
 }
 
 func checkReleasedBackups(t *testing.T, fixtures string, ordered ...string) {

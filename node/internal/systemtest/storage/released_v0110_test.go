@@ -33,15 +33,21 @@ func TestHeldWorkAndKnownHostsOfV0110OutlastAnOutage(t *testing.T) {
 }
 
 func TestVisitorsOfV0110AreReportedInOneRow(t *testing.T) {
-	outageStoresOfV0110.open(t, func(t *testing.T, s *fixture.Stage) {
-		s.Node.Start()
-		s.StartViaRequest("GET", "/usage", "").Want(t, 200, `"user_id":"(visitors)","route":"site","model":"","calls":3,`)
-	})
+	outageStoresOfV0110.open(t, checkReleasedVisitors)
+}
+
+func checkReleasedVisitors(t *testing.T, s *fixture.Stage) {
+	s.Node.Start()
+	s.StartViaRequest("GET", "/usage", "").Want(t, 200, `"user_id":"(visitors)","route":"site","model":"","calls":3,`)
+}
+
+func TestLimitsOfV0110ReachNewNodesInTheirScope(t *testing.T) {
+	checkReleasedLimits(t, limitStoresOfV0110)
 }
 
 // The nodes with empty stores can get a limit only from the stored record of its command.
-func TestLimitsOfV0110ReachNewNodesInTheirScope(t *testing.T) {
-	limitStoresOfV0110.open(t, func(t *testing.T, s *fixture.Stage) {
+func checkReleasedLimits(t *testing.T, stores releasedStores) {
+	stores.open(t, func(t *testing.T, s *fixture.Stage) {
 		inRegion := func(region string) func(*node.Config) {
 			return func(c *node.Config) {
 				c.Regions.Self, c.Cluster.PeerSecret = region, []string{fixture.RegionsSecret}
@@ -58,9 +64,9 @@ func TestLimitsOfV0110ReachNewNodesInTheirScope(t *testing.T) {
 		far := s.Fleet.Node("far", inRegion("iad"))
 		time.Sleep(time.Minute)
 		fleet, region := override{rps: 0.5}, override{maxConcurrent: 3, lasts: time.Hour}
-		wantLimits(t, s.Node, map[string]override{"fleet.test": fleet, "region.test": region, "node.test": {rps: 0.25}})
-		wantLimits(t, near, map[string]override{"fleet.test": fleet, "region.test": region})
-		wantLimits(t, far, map[string]override{"fleet.test": fleet, "cleared.test": fleet})
+		stores.wantLimits(t, s.Node, map[string]override{"fleet.test": fleet, "region.test": region, "node.test": {rps: 0.25}})
+		stores.wantLimits(t, near, map[string]override{"fleet.test": fleet, "region.test": region})
+		stores.wantLimits(t, far, map[string]override{"fleet.test": fleet, "cleared.test": fleet})
 	})
 }
 
@@ -70,7 +76,7 @@ type override struct {
 	lasts         time.Duration // 0 if it never expires
 }
 
-func wantLimits(t *testing.T, n *nodetest.Node, want map[string]override) {
+func (r releasedStores) wantLimits(t *testing.T, n *nodetest.Node, want map[string]override) {
 	t.Helper()
 	targets, err := n.Client().Targets(t.Context())
 	if err != nil {
@@ -79,7 +85,7 @@ func wantLimits(t *testing.T, n *nodetest.Node, want map[string]override) {
 	got := make(map[string]override)
 	for _, target := range targets {
 		if o := target.Override; o != nil {
-			lasts := max(0, time.UnixMilli(o.Until).Sub(storesOfV0110.written))
+			lasts := max(0, time.UnixMilli(o.Until).Sub(r.written))
 			got[target.Host] = override{o.RPS, o.MaxConcurrent, lasts.Round(5 * time.Minute)}
 		}
 	}
