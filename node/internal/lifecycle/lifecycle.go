@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/cancellation"
@@ -127,8 +128,12 @@ func (t *tasks) countRequests(next http.Handler) http.Handler {
 // awaitRequests waits until the handlers have returned, or until deadline. http.Server.Close only closes their
 // connections, and a handler may still use the store and temporary files.
 func (t *tasks) awaitRequests(deadline time.Time) {
-	for t.requests.Load() > 0 && time.Now().Before(deadline) {
-		time.Sleep(time.Millisecond)
+	ctx, cancel := context.WithDeadline(context.Background(), deadline)
+	defer cancel()
+	for t.requests.Load() > 0 {
+		if !ctxtime.Sleep(ctx, time.Millisecond) {
+			return
+		}
 	}
 }
 
