@@ -36,6 +36,18 @@ type Status struct {
 	DifferingIDs []string `json:"differing_ids,omitempty"`
 }
 
+// WithoutNames returns the counts and states of s, without the IDs and addresses of members.
+func (s Status) WithoutNames() Status {
+	s.Self = Member{State: s.Self.State}
+	s.Nodes = []Member{}
+	s.PrunedIDs = nil
+	s.DifferingIDs = nil
+	if s.Unsettled != "" { // the reason may name a member or a server
+		s.Unsettled = "the membership has not settled"
+	}
+	return s
+}
+
 // Status returns the current cluster status.
 func (o *Owners) Status() Status {
 	r, pruned := o.candidates.view.Roster(), o.Pruned()

@@ -36,7 +36,7 @@ var _ map[Route]bool // Route was released as a comparable type
 
 func TestShutdownTimeoutCountsAsSetOnlyIfItWasGiven(t *testing.T) {
 	for value, want := range map[string]bool{"": false, "30": true, "60": true} {
-		c, _, err := FromEnv([]string{"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=http://a.test", shutdownTimeoutVariable + "=" + value}, "a")
+		c, _, err := FromEnv([]string{"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=http://localhost", shutdownTimeoutVariable + "=" + value}, "a")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -176,7 +176,7 @@ func TestListsKeepTheirCase(t *testing.T) {
 
 func TestClusterIsDerivedFromFlyVariables(t *testing.T) {
 	environ := strings.Fields("FLY_REGION=ord FLY_APP_NAME=shop FLY_MACHINE_ID=e2865641be9786 FLY_PRIVATE_IP=fdaa:0:1::2 " +
-		"AQUIFER_CLUSTER_ENABLED=true AQUIFER_CLUSTER_PROVIDER=gossip")
+		"AQUIFER_CLUSTER_ENABLED=true AQUIFER_CLUSTER_PROVIDER=gossip AQUIFER_TRUSTED_NETWORKS=private")
 	cfg, _, err := FromEnv(environ, "host")
 	c := cfg.Cluster
 	if err != nil || c.SelfID != "e2865641be9786" || c.SelfAddr != "http://[fdaa:0:1::2]:8080" || !slices.Equal(c.Join, []string{"ord.shop.internal:7946"}) {
@@ -191,7 +191,7 @@ func TestClusterIsDerivedFromFlyVariables(t *testing.T) {
 // Every valid member ID is also a valid node ID.
 func TestMemberIDsAreValidNodeIDs(t *testing.T) {
 	for _, id := range []string{"a/b", "node@1", "n"} {
-		c := mustConfig(t, "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=HTTP://A:80/", "AQUIFER_CLUSTER_SELF_ID="+id)
+		c := mustConfig(t, "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=HTTP://A:80/", "AQUIFER_CLUSTER_SELF_ID="+id, trustsPrivate)
 		if c.NodeID != id || c.Cluster.self().ID != id || c.Cluster.self().Address != "http://a" {
 			t.Errorf("got %+v, whose name is %s", c.Cluster.self(), c.NodeID)
 		}

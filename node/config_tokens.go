@@ -11,9 +11,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 )
 
-// AuthConfig holds the tokens that clients must send. Without any token or file, the node authenticates nobody.
+// AuthConfig holds the tokens that clients must send. Without any token or file, the node serves only loopback and
+// TrustedNetworks.
 type AuthConfig struct {
-	APITokens   []string `section:"Authentication" env:"AQUIFER_API_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that allow a client to submit and read the jobs of any user. If any setting of this section is set, the API requires a token, except at a few endpoints such as /ready. See docs/operate/security.md."`
+	APITokens   []string `section:"Authentication" env:"AQUIFER_API_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that allow a client to submit and read the jobs of any user. If any token or token file is set, the API requires a token, except at a few endpoints such as /ready. See docs/operate/security.md."`
 	AdminTokens []string `env:"AQUIFER_ADMIN_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that also allow an operator's actions, such as pausing a target and listing the jobs of all users."`
 	// UserTokens has entries of the form user=token.
 	UserTokens []string `env:"AQUIFER_USER_TOKENS" unit:"user=token" secret:"true" doc:"Comma-separated tokens that each reach only the jobs and sessions of one user, such as ada=TOKEN,bob=TOKEN."`
@@ -21,6 +22,10 @@ type AuthConfig struct {
 	APITokensFile   string `env:"AQUIFER_API_TOKENS_FILE" unit:"path" doc:"File with further API tokens, one on each line. SIGHUP reloads it."`
 	AdminTokensFile string `env:"AQUIFER_ADMIN_TOKENS_FILE" unit:"path" doc:"File with further admin tokens, one on each line. SIGHUP reloads it."`
 	UserTokensFile  string `env:"AQUIFER_USER_TOKENS_FILE" unit:"path" doc:"File with further user tokens, one user=token on each line. SIGHUP reloads it."`
+
+	// TrustedNetworks lists CIDRs, addresses and the words "private" and "loopback". It also applies to Node.Handler, by the
+	// request's RemoteAddr.
+	TrustedNetworks []string `env:"AQUIFER_TRUSTED_NETWORKS" unit:"CIDRs" doc:"Comma-separated CIDRs, addresses and the words private and loopback. Without tokens, the API serves only loopback and these networks. With tokens, they open only /metrics and the names in /health. Gossip without a key admits only them and loopback."`
 }
 
 // enabled reports whether the node requires tokens. A file counts even while it lists none, so that no reload opens the node.

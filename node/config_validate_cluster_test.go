@@ -44,10 +44,11 @@ func TestClusterConfigProblems(t *testing.T) {
 			`the Valkey URL must begin with redis://, rediss://, valkey:// or valkeys://, got "http://v"`,
 		},
 	} {
-		checkRejected(t, tt.says, "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ID=a", "AQUIFER_CLUSTER_SELF_ADDR=http://a:8080", tt.provider, tt.setting)
+		checkRejected(t, tt.says, "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ID=a", "AQUIFER_CLUSTER_SELF_ADDR=http://a:8080",
+			trustsPrivate, tt.provider, tt.setting)
 	}
 	checkRejected(t, `must be 1 to 128 visible ASCII characters without "," and "=", got "a b"`, "AQUIFER_NODE_ID=n",
-		"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=http://a:8080", "AQUIFER_CLUSTER_SELF_ID=a b")
+		"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=http://a:8080", "AQUIFER_CLUSTER_SELF_ID=a b", trustsPrivate)
 }
 
 func TestOversizedGossipMetadataIsRejected(t *testing.T) {
@@ -76,7 +77,7 @@ func TestRegionSettingsAreChecked(t *testing.T) {
 		onFly + "AQUIFER_REGION_PROVIDER=fly":                                                  "one of static, fly-dns, fly-machines",
 		onFly + "AQUIFER_REGION_PROVIDER=fly-machines":                                         "FLY_API_TOKEN must be set",
 	} {
-		_, warnings, err := FromEnv(strings.Fields(environ), "host")
+		_, warnings, err := FromEnv(append(strings.Fields(environ), trustsPrivate), "host")
 		if want == "" && (err != nil || len(warnings) > 0) || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, %v; want %q", environ, err, warnings, want)
 		}
@@ -137,7 +138,7 @@ func TestValkeyConfigProblems(t *testing.T) {
 		{member, []string{plain, "AQUIFER_VALKEY_HASHTAG={a}"}, `AQUIFER_VALKEY_HASHTAG: the hash tag of Valkey keys must not contain { or }, got "{a}"`},
 		{remembers, []string{"AQUIFER_VALKEY_URL=valkey://h?master_set="}, "AQUIFER_VALKEY_URL: master_set of the Valkey URL must not be empty"},
 	} {
-		_, _, err := FromEnv(append(tt.set, tt.uses...), "host-1")
+		_, _, err := FromEnv(append(append(tt.set, tt.uses...), trustsPrivate), "host-1")
 		if err == nil || err.Error() != "the configuration is not valid:\n  "+tt.says {
 			t.Errorf("%v: got %v, want %s", tt.set, err, tt.says)
 		}

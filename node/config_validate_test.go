@@ -4,12 +4,9 @@ import (
 	"encoding/base64"
 	"fmt"
 	"math"
-	"net"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/aquifer-fleet/aquifer/node/logbook"
 )
 
 // Each problem states the name, the rule and the value exactly once.
@@ -162,20 +159,6 @@ func TestBadTLSAndProxySettings(t *testing.T) {
 	} {
 		if _, _, err := FromEnv(strings.Fields(environ), "host-1"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", environ, err, want)
-		}
-	}
-}
-
-func TestOnlyAnOpenPortWithoutTokensWarns(t *testing.T) {
-	for _, c := range []struct {
-		ip     net.IP
-		tokens []string
-		want   int
-	}{{net.IPv6zero, nil, 1}, {net.IPv6loopback, nil, 0}, {net.IPv6zero, []string{"a-token"}, 0}} {
-		var log logbook.Book
-		n := &instance{env: &env{cfg: Config{Auth: AuthConfig{APITokens: c.tokens}}, deps: Deps{Logger: log.Logger()}}, addr: &net.TCPAddr{IP: c.ip}}
-		if n.warnIfExposed(); len(log.Lines()) != c.want {
-			t.Errorf("%v with the tokens %q logs %q", c.ip, c.tokens, log.Lines())
 		}
 	}
 }

@@ -85,7 +85,7 @@ func awaitCompleted(t *testing.T, c *client.Client, id string) {
 
 func status(ctx context.Context, n *node.Node, method, path string) int {
 	w := httptest.NewRecorder()
-	n.Handler().ServeHTTP(w, httptest.NewRequestWithContext(ctx, method, path, nil))
+	n.Handler().ServeHTTP(w, localRequest(ctx, method, path, nil))
 	return w.Code
 }
 
@@ -238,7 +238,7 @@ func TestKeyOfCancelledJobGetsAWarning(t *testing.T) {
 	submission := fmt.Sprintf(`{"user_id":"u","idempotent_key":"k","method":"GET","url":%q`, newTarget(t).URL)
 	warned := func(path, rest string) (id string, _ bool) {
 		w := httptest.NewRecorder()
-		n.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, path, strings.NewReader(submission+rest)))
+		n.Handler().ServeHTTP(w, localRequest(t.Context(), http.MethodPost, path, strings.NewReader(submission+rest)))
 		inBody, inHeader := strings.Contains(w.Body.String(), "was cancelled"), strings.Contains(w.Header().Get("X-Aqueduct-Warning"), "was cancelled")
 		if inBody != inHeader {
 			t.Errorf("%s: the body %s does not match the header %v", path, w.Body, w.Header())
@@ -256,4 +256,10 @@ func TestKeyOfCancelledJobGetsAWarning(t *testing.T) {
 			t.Errorf("%s has no warning", path)
 		}
 	}
+}
+
+func localRequest(ctx context.Context, method, path string, body io.Reader) *http.Request {
+	r := httptest.NewRequestWithContext(ctx, method, path, body)
+	r.RemoteAddr = "127.0.0.1:1"
+	return r
 }

@@ -32,6 +32,7 @@ type env struct {
 	features lifecycle.Features
 
 	authorities authorities
+	networks    auth.Networks
 
 	draining atomic.Bool
 	via      atomic.Pointer[routes.Service] // nil until the routes exist
@@ -39,7 +40,7 @@ type env struct {
 }
 
 func newEnv(cfg Config, deps Deps) *env {
-	e := &env{cfg: cfg, deps: deps.withDefaults(), authorities: newAuthorities(&cfg)}
+	e := &env{cfg: cfg, deps: deps.withDefaults(), authorities: newAuthorities(&cfg), networks: cfg.Auth.networks()}
 	if deps.Dial == nil || deps.LookupIP != nil { // a Dial alone may resolve names in its own way
 		e.followIP = e.deps.LookupIP
 	}

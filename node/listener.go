@@ -123,21 +123,3 @@ func (n *instance) urlAttrs() []any {
 	}
 	return attrs
 }
-
-// warnIfExposed logs that other machines can use the node without a token.
-func (n *instance) warnIfExposed() {
-	addr, ok := n.addr.(*net.TCPAddr)
-	exposed := ok && !addr.IP.IsLoopback()
-	if !exposed || n.cfg.Auth.enabled() {
-		return
-	}
-	for _, route := range n.cfg.viaRoutes() {
-		if route.RestrictsUsers() {
-			n.deps.Logger.Warn("the API is open to other machines without a token, so anyone can evade the limits of users; "+
-				"set AQUIFER_USER_TOKENS_FILE and AQUIFER_ADMIN_TOKENS_FILE", "listen", n.cfg.Listen)
-			return
-		}
-	}
-	n.deps.Logger.Warn("the API is open to other machines without a token; set AQUIFER_API_TOKENS and AQUIFER_ADMIN_TOKENS, "+
-		"or set AQUIFER_LISTEN to a loopback address", "listen", n.cfg.Listen)
-}

@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"log/slog"
 	"math/big"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,6 +24,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
 const certificateExpiry = "aquifer_tls_certificate_expiry_timestamp_seconds"
@@ -56,7 +60,9 @@ func reloadWith(t *testing.T, n *Node, path, text string) error {
 
 func wantMetrics(t *testing.T, n *Node, lines ...string) {
 	t.Helper()
-	_, metrics := callWith(t, n, "", "GET /metrics", "")
+	w := httptest.NewRecorder()
+	auth.Grant(n.Handler(), mux.API).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
+	metrics := w.Body.String()
 	for _, line := range lines {
 		if !strings.Contains(metrics, "\n"+line+"\n") {
 			t.Errorf("the metrics lack %s", line)

@@ -14,11 +14,12 @@ import (
 // instance implements Node. It holds what exists before Run.
 type instance struct {
 	*env
-	reloads  *reloader
-	embedded *lifecycle.Handler
-	ports    ports.Set
-	addr     net.Addr    // of the API port; set before the node is ready
-	routes   []mux.Route // every route of the API port; likewise
+	reloads     *reloader
+	embedded    *lifecycle.Handler
+	ports       ports.Set
+	addr        net.Addr    // of the API port; set before the node is ready
+	routes      []mux.Route // every route of the API port; likewise
+	debugRoutes []mux.Route // every route of the debug port, with its access check; likewise
 }
 
 func newInstance(e *env) *instance {
@@ -55,12 +56,12 @@ func (n *instance) run(ctx context.Context, ready func(net.Addr)) error {
 		return errors.Join(err, l.close())
 	}
 	n.routes = p.api.routes
+	n.debugRoutes = p.api.debugRoutes
 	address := "in process"
 	if l.api != nil {
 		n.addr = l.api.Addr()
 		address = n.addr.String()
 	}
-	n.warnIfExposed()
 	limits := p.storage.gate.View()
 	n.deps.Logger.Info("resource limits", "memory_limit_mb", limits.MemoryLimitMB, "db_max_bytes", limits.DBMaxBytes, "max_body_bytes", limits.MaxBodyBytes)
 	n.cfg.file().LogRoutes(n.deps.Logger)
@@ -104,7 +105,7 @@ func (n *instance) lifecycleOf(p *parts) *lifecycle.Node {
 		Unfinished: func() int { return p.jobs.backlog() + p.peers.heldJobs() },
 		Close:      func() error { return n.close(p) },
 
-		Server: p.api.server, Embedded: n.embedded, Ports: &n.ports, Routes: n.via.Load(), Calls: &p.calls,
+		Server: p.api.server, DebugRoutes: n.debugRoutes, Embedded: n.embedded, Ports: &n.ports, Routes: n.via.Load(), Calls: &p.calls,
 
 		Cluster: p.peers.cluster, Membership: &p.peers.membership, Handoff: p.peers.handoff, Holds: p.jobs.holds,
 		Replicator: p.storage.replicator, Superseded: p.storage.superseded, ShareUserLoads: p.limits.shareUserLoads,

@@ -18,6 +18,7 @@ func callWith(t *testing.T, n *Node, token, line, body string, headers ...string
 	t.Helper()
 	method, target, _ := strings.Cut(line, " ")
 	r, w := httptest.NewRequestWithContext(t.Context(), method, target, strings.NewReader(body)), httptest.NewRecorder()
+	r.RemoteAddr = "127.0.0.1:1"
 	r.Header = http.Header{"X-Aqueduct-Token": {token}, "Content-Type": {"application/json"}, "Accept": {"application/json, text/event-stream"}}
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
@@ -88,12 +89,7 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 		a, listed := attempts[rt.Pattern]
 		delete(attempts, rt.Pattern)
 		switch {
-		case rt.Access == mux.Open:
-			continue
-		case rt.User == mux.NoUser && !listed:
-			if got := tokenVerdict(t, n, rt.Pattern, adaToken); got != http.StatusForbidden {
-				t.Errorf("%s: a user token got %d, want 403", rt.Pattern, got)
-			}
+		case rt.User == mux.NoUser && !listed: // see TestWhoMayCallEachEndpoint
 			continue
 		case strings.Contains(rt.Pattern, " /jobs/{id}"):
 			a = attempt{strings.Replace(rt.Pattern, "{id}", id, 1), "", 404, `{"error":"job not found: ` + id + `"}`}

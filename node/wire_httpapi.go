@@ -17,6 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/openapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/accesslog"
@@ -30,6 +31,8 @@ import (
 type apiParts struct {
 	server *http.Server
 	routes []mux.Route
+	// debugRoutes are those of the debug port.
+	debugRoutes []mux.Route
 	// adapterEnded receives a value when the Run of an adapter has returned. It is nil without adapters.
 	adapterEnded chan struct{}
 }
@@ -77,6 +80,7 @@ func (w *apiWiring) build(context.Context) error {
 	if err != nil {
 		return err
 	}
+	w.debugRoutes = guard.ProtectDebug(lifecycle.DebugRoutes())
 	guarded := guard.Protect(w.routes)
 	sameSite := mux.New(w.cfg.crossSiteGuard().Protect(guarded))
 	handler := sameSite
@@ -92,7 +96,10 @@ func (w *apiWiring) build(context.Context) error {
 
 // newTokenGuard reads the tokens and returns the check that uses them, and later those of each reload.
 func (w *apiWiring) newTokenGuard() (*auth.Guard, error) {
-	c := auth.Config{FromPeer: membership.FromPeer, Routes: w.via.Load().Routes, Registerer: w.deps.Registry}
+	c := auth.Config{
+		Networks: w.networks, FromPeer: membership.FromPeer, Routes: w.via.Load().Routes,
+		Registerer: w.deps.Registry, Logger: w.deps.Logger,
+	}
 	if w.cfg.Auth.enabled() {
 		c.Tokens = w.tokens.Load
 	}
@@ -102,10 +109,11 @@ func (w *apiWiring) newTokenGuard() (*auth.Guard, error) {
 	return auth.New(c), err
 }
 
-// allowsPeerFields reports whether a request may carry the fields that only nodes send. Without a peer secret every request may.
+// allowsPeerFields reports whether a request may carry the fields that only nodes send. Without a peer secret, every request
+// from a trusted network may.
 func (w *apiWiring) allowsPeerFields(r *http.Request) bool {
 	hasPeers := w.cfg.Cluster.Enabled || w.cfg.Regions.enabled()
-	return !hasPeers || len(w.cfg.Cluster.PeerSecret) == 0 || membership.FromPeer(r)
+	return !hasPeers || membership.FromPeer(r) || len(w.cfg.Cluster.PeerSecret) == 0 && w.networks.AdmitRequest(r)
 }
 
 // addPorts lets the server serve the ports of routes. guarded holds the API's routes behind the token check, and sameSite serves them

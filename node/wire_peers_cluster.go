@@ -153,7 +153,7 @@ func (w *peerWiring) newMemberProvider(tenants *membership.ActiveTenants, wasAlo
 		keys, err := c.gossipKeys()
 		return membership.Gossip(gossip.Config{
 			Self: c.self(), Bind: c.GossipBind, Advertise: c.GossipAdvertise, Join: c.Join, Keys: keys, Load: tenants.Count,
-			WasAlone: wasAlone,
+			WasAlone: wasAlone, Admit: w.networks.Admit,
 		}, gossip.Deps{Network: w.deps.Gossip, Logger: w.deps.Logger, Registerer: w.deps.Registry}), err
 	case providerValkey:
 		return membership.Valkey(valkey.Config{

@@ -104,7 +104,7 @@ func (w *peerWiring) addRegions(ctx context.Context) error {
 	}
 	if !w.cfg.Cluster.Enabled { // A cluster verifies signatures and logs the warning itself.
 		if !signer.Enforced() {
-			w.deps.Logger.Warn("AQUIFER_PEER_SECRET is not set: any client can pose as a node of another region")
+			w.deps.Logger.Warn("AQUIFER_PEER_SECRET is not set: any client in AQUIFER_TRUSTED_NETWORKS can pose as a node of another region")
 		}
 		f.Wrap = func(next http.Handler) http.Handler {
 			return cluster.NewGate(next, cluster.GateConfig{

@@ -185,6 +185,7 @@ func (w *reportWiring) checks(ctx context.Context) diagnosis.Checks {
 	c.DownHosts = w.jobs.targets.DownHosts(self.ID)
 	c.Outages = diagnosis.DescribeOutages(c.DownHosts)
 	c.Conditions = w.conditions(ctx)
+	c.Tokens = new(w.cfg.Auth.enabled())
 	c.StoreFull = w.storage.overLimit()
 	for _, f := range w.features {
 		if f.Diagnose != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/diskstall"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/retention"
@@ -76,6 +77,9 @@ func (w *storageWiring) build(ctx context.Context) (err error) {
 	w.store, w.superseded = w.local, context.Background()
 	w.recovery = recovery.Policy{FailedTTL: w.cfg.FailedTTL(), Delivery: w.delivery}
 	w.pairs, _ = w.local.(store.KeyValues)
+	if err := w.addTokenRecord(ctx); err != nil {
+		return err
+	}
 	w.addBackup()
 	w.gate = w.newGate()
 	w.register(feature{Name: "resource limits", ReadyForJobs: w.ready, Run: w.gate.Run})
@@ -85,6 +89,22 @@ func (w *storageWiring) build(ctx context.Context) (err error) {
 	}
 	w.addDiskWatch()
 	w.addRetention()
+	return nil
+}
+
+// addTokenRecord keeps a store that has had tokens from being opened by a start that lacks them.
+func (w *storageWiring) addTokenRecord(ctx context.Context) error {
+	networks := w.cfg.Auth.TrustedNetworks
+	switch {
+	case w.pairs == nil:
+	case w.cfg.Auth.enabled():
+		w.register(feature{Name: "token record", Run: func(ctx context.Context) error {
+			auth.RecordTokens(ctx, w.pairs, networks)
+			return nil
+		}})
+	default:
+		return auth.CheckWithoutTokens(ctx, w.pairs, networks)
+	}
 	return nil
 }
 

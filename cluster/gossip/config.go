@@ -40,12 +40,17 @@ type Config struct {
 	// Keys are the encryption keys, of 16, 24 or 32 bytes each. The first key encrypts, and all keys decrypt. Without keys,
 	// gossip is not encrypted.
 	Keys [][]byte
+	// Admit reports whether a node at an address may take part in gossip without Keys. If it is nil, any node may.
+	Admit func(netip.Addr) bool
 	// Load returns the node's current number of active tenants. Changes are gossiped to the other members. If Load is nil, the
 	// node keeps reporting Self.ActiveTenants.
 	Load func() int
 	// Tuning trades detection speed against stability and traffic. The zero value suits a single region.
 	Tuning Tuning
 }
+
+// checksAddresses reports whether Admit applies.
+func (c *Config) checksAddresses() bool { return c.Admit != nil && len(c.Keys) == 0 }
 
 // Deps holds the external dependencies of a View. A nil Network or Resolve selects the real implementation.
 type Deps struct {

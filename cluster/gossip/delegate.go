@@ -75,13 +75,17 @@ func (s *session) NotifyMsg([]byte) {}
 // GetBroadcasts has nothing to send.
 func (s *session) GetBroadcasts(int, int) [][]byte { return nil }
 
-// NotifyAlive rejects nodes from another region and nodes without a usable address.
+// NotifyAlive rejects nodes from another region, and nodes without a usable or trusted address.
 func (s *session) NotifyAlive(n *memberlist.Node) error {
 	if n.Name == s.v.cfg.Self.ID {
 		return nil
 	}
-	if !addressOf(n.Addr, n.Port).IsValid() {
+	at := addressOf(n.Addr, n.Port)
+	if !at.IsValid() {
 		return errBadAddress
+	}
+	if s.v.cfg.checksAddresses() && !s.v.cfg.Admit(at.Addr()) { // a member with a wider list passes such a node on
+		return fmt.Errorf(untrustedText+": %s", at.Addr())
 	}
 	// A node with unreadable metadata stays in the gossip. It may run a later release, whose nodes need it to reach each other.
 	meta, err := s.v.codec.decode(n.Name, n.Meta)

@@ -29,6 +29,8 @@ const (
 	rejectionQuietPeriod = 30 * time.Second
 	// keySetting is the setting to check when members cannot decrypt this node's gossip.
 	keySetting = "AQUIFER_CLUSTER_GOSSIP_KEY"
+	// networksSetting is the setting behind Config.Admit.
+	networksSetting = "AQUIFER_TRUSTED_NETWORKS"
 )
 
 // ErrRefused is the Roster.Unsettled error of a node that reached a member and was rejected.
@@ -155,6 +157,9 @@ func (s *session) syncWithAll(addresses []netip.AddrPort) []error {
 
 // syncWith runs a push/pull sync with the node at an address.
 func (s *session) syncWith(a netip.AddrPort) error {
+	if s.v.cfg.checksAddresses() && !s.v.cfg.Admit(a.Addr()) {
+		return fmt.Errorf("%w: the seed %s is not in this node's %s", ErrRefused, a, networksSetting)
+	}
 	_, err := s.list.Join([]string{a.String()})
 	if err == nil {
 		return nil
@@ -164,6 +169,9 @@ func (s *session) syncWith(a netip.AddrPort) error {
 		if strings.Contains(text, words) {
 			return fmt.Errorf("%w: the node at %s has a different gossip key", ErrRefused, a)
 		}
+	}
+	if strings.Contains(text, untrustedText) {
+		return fmt.Errorf("%w: the node at %s has no gossip key, and this node is not in its %s", ErrRefused, a, networksSetting)
 	}
 	if strings.Contains(text, "i/o timeout") && !strings.Contains(text, "dial") {
 		return fmt.Errorf("%w: %s", errStalled, text)

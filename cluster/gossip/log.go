@@ -19,6 +19,7 @@ const (
 	dropOverflow      = "overflow"
 	dropForeign       = "foreign"
 	dropMalformed     = "malformed"
+	dropUntrusted     = "untrusted"
 )
 
 // logInterval is the minimum time between log lines of one kind. The limit is needed because anyone can send packets to the port.
@@ -95,6 +96,7 @@ func dropReason(text string) string {
 		reason string
 		words  []string
 	}{
+		{dropUntrusted, []string{untrustedText}},
 		{dropForeign, []string{foreignText}},
 		{dropUndecryptable, []string{
 			"Decrypt packet failed", "could decrypt the message", "encryption is configured but", "encryption is not configured",

@@ -153,6 +153,9 @@ func (s *session) open() error {
 		return err
 	}
 	l := newTrackingTransport(t)
+	if s.v.cfg.checksAddresses() {
+		l = newTrackingTransport(newAdmittingTransport(t, s.v.cfg.Admit, logger))
+	}
 	if s.addr.Port() == 0 {
 		// Port 0 was requested, so the actual port is known only now.
 		_, port, err := t.FinalAdvertiseAddr(s.addr.Addr().String(), 0)

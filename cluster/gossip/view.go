@@ -143,7 +143,7 @@ func (v *View) Run(ctx context.Context) error {
 		v.Edit(func(r *cluster.Roster) { r.Members, r.Unsettled = nil, ErrNotRunning })
 	}()
 	if len(v.cfg.Keys) == 0 {
-		v.deps.Logger.Warn("gossip is not encrypted: anyone who can reach its port can add and remove members")
+		v.deps.Logger.Warn("gossip is not encrypted: any machine that it admits can add and remove members")
 	}
 	known := make(map[netip.AddrPort]time.Time)
 	for {

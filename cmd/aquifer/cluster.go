@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -33,6 +34,9 @@ func (c *membersCommand) Run(p *process, node *client.Client) error {
 		return c.explain(err)
 	case h.Cluster == nil:
 		return fail(exitNotFound, "the node is in no cluster")
+	case h.NamesHidden:
+		return errors.New("the node does not name its members to this client; set AQUIFER_TOKEN to an API or admin token, " +
+			"or connect from its AQUIFER_TRUSTED_NETWORKS")
 	case c.JSON:
 		err = printJSON(p.stdout, h.Cluster, jsontext.Multiline(true))
 	default:

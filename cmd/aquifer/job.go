@@ -97,6 +97,9 @@ func isForbidden(err error) bool {
 
 // explainToken returns the error for a request that failed the node's token check.
 func explainToken(detail string) error {
+	if strings.Contains(detail, "AQUIFER_TRUSTED_NETWORKS") { // it names its remedies, and a token alone is none
+		return fail(exitUsage, "the node rejected the request: %s", printable(detail))
+	}
 	return fail(exitUsage, "the node rejected the request: %s\nSet %s to a token that allows the command.", printable(detail), client.TokenVariable)
 }
 

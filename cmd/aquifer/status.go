@@ -88,7 +88,7 @@ func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io
 		s.Outages = found.Outages
 		s.Notices = found.Notices
 	}
-	if isForbidden(err) {
+	if isForbidden(err) && node.Token != "" { // without a token, the node has rejected the client's network
 		_, _ = fmt.Fprintln(stderr, "the node's totals and targets are not shown: they need an API or admin token")
 	} else if err != nil {
 		return s, err
@@ -144,7 +144,9 @@ func (s nodeStatus) format(base string) string {
 	}
 	row("memory", "%s", formatUsage(used.MemoryMB, used.MemoryLimitMB))
 	row("store", "%s", formatUsage(used.DBBytes>>20, used.DBMaxBytes>>20))
-	if c := s.Health.Cluster; c != nil {
+	if c := s.Health.Cluster; c != nil && s.Health.NamesHidden {
+		row("cluster", "%s", plural(c.Members, "node"))
+	} else if c != nil {
 		row("cluster", "%s, of which this is %s", plural(c.Members, "node"), printable(c.Self.ID))
 		if len(c.DifferingIDs) > 0 {
 			row("config", "differs on %s; copy the files there, and run aquifer reload --fleet", printable(strings.Join(c.DifferingIDs, ", ")))

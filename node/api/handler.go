@@ -50,13 +50,16 @@ func Routes(c Config) []mux.Route {
 	list.AdminIf = mux.ListsAllUsers
 	proxy := h.forUsers("POST /proxy", mux.UserInHandler, h.proxy)
 	proxy.Browser = mux.Relay
+	proxy.Submits = true
+	submit := h.forUsers("POST /jobs", mux.UserInHandler, h.submit)
+	submit.Submits = true
+	batch := h.forUsers("POST /jobs/batch", mux.UserInHandler, h.batch)
+	batch.Submits = true
 	stream := h.aboutJob("GET /jobs/{id}/stream", lookup.stream)
 	stream.Waits = true
-	ready := h.declare("GET /ready", mux.Open, h.ready)
-	ready.Browser = mux.Public
 	all := []mux.Route{
-		h.forUsers("POST /jobs", mux.UserInHandler, h.submit),
-		h.forUsers("POST /jobs/batch", mux.UserInHandler, h.batch),
+		submit,
+		batch,
 		redrive,
 		cancel,
 		redeliver,
@@ -81,14 +84,21 @@ func Routes(c Config) []mux.Route {
 		h.declare("POST /regions/{region}/drain", mux.Admin, h.moveRegion),
 		h.declare("POST /regions/{region}/resume", mux.Admin, h.moveRegion),
 		h.declare("POST /regions/{region}/takeover", mux.Admin, h.moveRegion),
-		h.declare("GET /health", mux.Open, h.health),
-		ready,
 		{
 			Pattern: "GET /websocket", Access: mux.API, User: mux.UserSession, Browser: mux.WebSocket, BackendAuth: true,
 			Handler: http.HandlerFunc(h.webSocket),
 		},
 	}
-	return slices.Concat(all, h.peerRoutes(), h.optionalRoutes(), h.batchRoutes(), h.l8Routes())
+	return slices.Concat(all, h.probeRoutes(), h.peerRoutes(), h.optionalRoutes(), h.batchRoutes(), h.l8Routes())
+}
+
+// probeRoutes returns the routes whose status anyone gets.
+func (h *handler) probeRoutes() []mux.Route {
+	ready := h.declare("GET /ready", mux.Anyone, h.ready)
+	ready.Browser = mux.Public
+	health := h.declare("GET /health", mux.Monitor, h.health)
+	health.Redacted = h.metrics.count(health.Pattern, h.healthWithoutNames)
+	return []mux.Route{ready, health}
 }
 
 // peerRoutes returns the routes that only other nodes use.
@@ -144,7 +154,7 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 		all = append(all, h.declare("GET /stats/history", mux.API, h.statsHistory))
 	}
 	if h.Metrics != nil {
-		all = append(all, mux.Route{Pattern: "GET /metrics", Access: mux.Open, Handler: h.Metrics})
+		all = append(all, mux.Route{Pattern: "GET /metrics", Access: mux.Monitor, Handler: h.Metrics})
 	}
 	return all
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/redirect"
 	"github.com/aquifer-fleet/aquifer/websocket"
@@ -71,6 +72,24 @@ type Inbound struct {
 
 // health serves GET /health. It always responds with 200, even while the node drains.
 func (h *handler) health(w http.ResponseWriter, _ *http.Request) int {
+	return writeJSON(w, http.StatusOK, h.healthReport())
+}
+
+// healthWithoutNames is health for a client that may not see the names and addresses of members, regions and pools.
+func (h *handler) healthWithoutNames(w http.ResponseWriter, _ *http.Request) int {
+	report := h.healthReport()
+	report.Regions = nil
+	report.Pools = nil
+	if status, ok := report.Cluster.(cluster.Status); ok {
+		report.Cluster = status.WithoutNames()
+	}
+	return writeJSON(w, http.StatusOK, struct {
+		Health
+		NamesHidden bool `json:"names_hidden"`
+	}{report, true})
+}
+
+func (h *handler) healthReport() Health {
 	report := h.Health()
 	report.Status = "ok"
 	if h.Regions != nil {
@@ -79,7 +98,7 @@ func (h *handler) health(w http.ResponseWriter, _ *http.Request) int {
 	if h.Draining() {
 		report.Status = "draining"
 	}
-	return writeJSON(w, http.StatusOK, report)
+	return report
 }
 
 type readiness struct {

@@ -20,9 +20,9 @@ func (h *handler) l8Routes() []mux.Route {
 		return nil
 	}
 	return []mux.Route{
-		h.declare("GET "+l8.MetadataPath, mux.Open, h.l8Metadata),
-		h.declare("POST "+l8.ChallengePath, mux.Open, h.l8Challenge),
-		h.declare("GET /l8-spec", mux.Open, serveL8Spec),
+		h.declare("GET "+l8.MetadataPath, mux.Anyone, h.l8Metadata),
+		h.declare("POST "+l8.ChallengePath, mux.Anyone, h.l8Challenge),
+		h.declare("GET /l8-spec", mux.Anyone, serveL8Spec),
 	}
 }
 

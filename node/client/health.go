@@ -17,6 +17,9 @@ type Health struct {
 	Replication *Replication `json:"replication,omitzero"` // nil without replication
 	WebSocket   WebSockets   `json:"websocket,omitzero"`
 
+	// NamesHidden means that the client's token or network may not see names. Regions, Pools and the members in Cluster are then empty.
+	NamesHidden bool `json:"names_hidden,omitzero"`
+
 	L8Protocol  string `json:"l8_protocol,omitempty"`
 	L8PublicKey string `json:"l8_public_key,omitempty"` // Ed25519, in base64
 }

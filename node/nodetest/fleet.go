@@ -75,7 +75,8 @@ func (f *Fleet) NewNode(name string, edit ...func(*node.Config)) *Node {
 	f.t.Helper()
 	cfg, _, err := node.FromEnv([]string{
 		"AQUIFER_NODE_ID=" + name, "AQUIFER_LISTEN=:80", "DB_PATH=/data/aquifer.db", "AQUIFER_PEBBLE_CACHE_MB=8",
-		"AQUIFER_MEMORY_LIMIT_MB=0", // the limit would apply to the whole test process
+		"AQUIFER_TRUSTED_NETWORKS=0.0.0.0/0,::/0", // every client runs on another machine
+		"AQUIFER_MEMORY_LIMIT_MB=0",               // the limit would apply to the whole test process
 	}, name)
 	if err != nil {
 		f.t.Fatal(err)

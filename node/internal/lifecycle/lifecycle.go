@@ -23,6 +23,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
@@ -49,11 +50,12 @@ type Node struct {
 	Unfinished func() int
 	Close      func() error
 
-	Server   *http.Server
-	Embedded *Handler
-	Ports    *ports.Set
-	Routes   *routes.Service
-	Calls    *Calls
+	Server      *http.Server
+	DebugRoutes []mux.Route // of the debug port, with their access check
+	Embedded    *Handler
+	Ports       *ports.Set
+	Routes      *routes.Service
+	Calls       *Calls
 
 	Cluster        *membership.Cluster     // nil without a cluster
 	Membership     *sync.WaitGroup         // done once the node has left its cluster
@@ -111,7 +113,7 @@ func (n *Node) Start(api, debug net.Listener) <-chan struct{} {
 		group.Go(func() error { return serve(n.Server, api) })
 	}
 	if debug != nil {
-		n.debug = newDebugServer()
+		n.debug = &http.Server{Handler: mux.New(n.DebugRoutes), ReadHeaderTimeout: 10 * time.Second}
 		group.Go(func() error { return serve(n.debug, debug) })
 	}
 	return failed.Done()
@@ -145,15 +147,15 @@ func serve(server *http.Server, l net.Listener) error {
 	return nil
 }
 
-// newDebugServer returns the pprof server. It has a separate port, so that it is never exposed by accident.
-func newDebugServer() *http.Server {
-	mux := http.NewServeMux()
-	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	return &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
+// DebugRoutes returns the routes of pprof. They have a separate port, so that they are never exposed by accident.
+func DebugRoutes() []mux.Route {
+	return []mux.Route{
+		{Pattern: "/debug/pprof/", Handler: http.HandlerFunc(pprof.Index)},
+		{Pattern: "/debug/pprof/cmdline", Handler: http.HandlerFunc(pprof.Cmdline)},
+		{Pattern: "/debug/pprof/profile", Handler: http.HandlerFunc(pprof.Profile)},
+		{Pattern: "/debug/pprof/symbol", Handler: http.HandlerFunc(pprof.Symbol)},
+		{Pattern: "/debug/pprof/trace", Handler: http.HandlerFunc(pprof.Trace)},
+	}
 }
 
 func (t *tasks) closeDebug() error {

@@ -1,12 +1,15 @@
-// Package auth checks the optional API, admin and user tokens of a node. See docs/operate/security.md.
+// Package auth decides who may use a node: by its API, admin and user tokens, or else by the client's network. See
+// docs/operate/security.md.
 //
 // A request is authenticated once, by the node that the client calls. That node removes the token, and signs the requests that
 // it sends to other nodes with the peer secret.
 package auth
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"strings"
 
@@ -14,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
@@ -21,54 +25,75 @@ import (
 
 // Config configures a Guard.
 type Config struct {
-	// Tokens returns the tokens that are valid now. If Tokens is nil, the Guard admits every request.
+	// Tokens returns the tokens that are valid now. If Tokens is nil, the Guard admits loopback and Networks.
 	Tokens func() *Tokens
+	// Networks are the trusted networks. Beside tokens, they open only the routes with the access mux.Monitor.
+	Networks Networks
 	// FromPeer reports whether a request carries a verified peer signature.
 	FromPeer func(*http.Request) bool
 	// Routes returns the named routes that are valid now. It may be nil if the node serves none.
 	Routes func() routing.Table
 	// Registerer registers the metrics. It may be nil.
 	Registerer prometheus.Registerer
+	// Logger may be nil.
+	Logger *slog.Logger
 }
 
-// Guard enforces the access level of routes. A Guard is immutable.
+// Guard enforces the access level of routes. It is safe for concurrent use.
 type Guard struct {
 	tokens   func() *Tokens
 	fromPeer func(*http.Request) bool
 	routes   func() routing.Table
 	rejected *prometheus.CounterVec
+
+	networks   Networks
+	logger     *slog.Logger
+	networkLog ratelog.Limiter
 }
 
 // New returns a Guard.
 func New(c Config) *Guard {
-	g := &Guard{tokens: c.Tokens, fromPeer: c.FromPeer, routes: c.Routes}
-	if g.enabled() {
-		g.rejected = promauto.With(c.Registerer).NewCounterVec(prometheus.CounterOpts{
+	return &Guard{
+		tokens: c.Tokens, fromPeer: c.FromPeer, routes: c.Routes,
+		networks: c.Networks, logger: cmp.Or(c.Logger, slog.New(slog.DiscardHandler)),
+		rejected: promauto.With(c.Registerer).NewCounterVec(prometheus.CounterOpts{
 			Name: "aquifer_auth_rejected_total",
-			Help: "Requests rejected by the token check, by route and reason: missing, invalid, forbidden.",
-		}, []string{"route", "reason"})
+			Help: "Requests rejected for their token or their network, by route and reason: missing, invalid, forbidden, network.",
+		}, []string{"route", "reason"}),
 	}
-	return g
 }
 
 func (g *Guard) enabled() bool { return g.tokens != nil }
 
-// Protect returns a copy of routes whose handlers check and remove the node's token.
+// Protect returns a copy of routes whose handlers check the client, and remove the node's token.
 func (g *Guard) Protect(routes []mux.Route) []mux.Route {
 	protected := make([]mux.Route, len(routes))
 	for i, rt := range routes {
 		protected[i] = rt
-		// Even without tokens, a token that a client sends must not be passed on to a backend.
-		if g.enabled() || rt.BackendAuth {
-			protected[i].Handler = g.handler(rt)
-		}
+		protected[i].Handler = g.protect(rt)
 	}
 	return protected
+}
+
+func (g *Guard) protect(rt mux.Route) http.Handler {
+	handler := rt.Handler
+	// Even without tokens, a token that a client sends must not be passed on to a backend.
+	if g.enabled() || rt.BackendAuth {
+		handler = g.handler(rt)
+	}
+	if g.enabled() || rt.Access == mux.Anyone {
+		return handler
+	}
+	return g.onlyTrusted(rt, handler)
 }
 
 func (g *Guard) handler(rt mux.Route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r, e := g.admit(rt, r)
+		if e != nil && rt.Redacted != nil {
+			rt.Redacted.ServeHTTP(w, r)
+			return
+		}
 		if e != nil {
 			g.reject(w, r, rt, e)
 			return
@@ -93,8 +118,10 @@ func (g *Guard) handler(rt mux.Route) http.Handler {
 // admit returns the request for the route's handler, or a rejection.
 func (g *Guard) admit(rt mux.Route, r *http.Request) (*http.Request, *rejection) {
 	switch {
-	case rt.Access == mux.Open || g.fromPeer(r):
+	case rt.Access == mux.Open, rt.Access == mux.Anyone, g.fromPeer(r):
 		return r, nil
+	case rt.Access == mux.Monitor:
+		return g.admitMonitor(rt, r)
 	case rt.Pattern != routing.Prefix || g.routes == nil:
 		return g.check(rt, r)
 	case strings.Contains(r.URL.RawQuery, signatureParameter):
@@ -103,10 +130,21 @@ func (g *Guard) admit(rt mux.Route, r *http.Request) (*http.Request, *rejection)
 	return g.admitNamed(rt, r)
 }
 
-func (g *Guard) reject(w http.ResponseWriter, r *http.Request, rt mux.Route, e *rejection) {
-	if g.enabled() {
-		g.rejected.WithLabelValues(rt.Pattern, e.reason).Inc()
+// admitMonitor is admit for a route that shows the names of hosts, members and models.
+func (g *Guard) admitMonitor(rt mux.Route, r *http.Request) (*http.Request, *rejection) {
+	if g.networks.scrapes(r) {
+		return r, nil
 	}
+	rt.Access = mux.API
+	r, e := g.check(rt, r)
+	if e != nil && e.reason == reasonMissing {
+		e.message += ", unless the client is in " + NetworksVariable + " and connects without a proxy"
+	}
+	return r, e
+}
+
+func (g *Guard) reject(w http.ResponseWriter, r *http.Request, rt mux.Route, e *rejection) {
+	g.rejected.WithLabelValues(rt.Pattern, e.reason).Inc()
 	if rt.SDKErrors {
 		mux.DiscardBody(w, r)
 	}
@@ -184,6 +222,7 @@ const (
 	reasonMissing   = "missing"
 	reasonInvalid   = "invalid"
 	reasonForbidden = "forbidden"
+	reasonNetwork   = "network"
 )
 
 // rejection is a 401 or 403 response. The message never contains a token.
@@ -206,7 +245,7 @@ func (e *rejection) write(w http.ResponseWriter, r *http.Request, rt mux.Route) 
 	switch e.reason {
 	case reasonInvalid:
 		challenge += `, error="invalid_token"`
-	case reasonForbidden:
+	case reasonForbidden, reasonNetwork:
 		status, challenge = http.StatusForbidden, challenge+`, error="insufficient_scope"`
 	}
 	if rt.Pattern == routing.Prefix && needsBasicChallenge(r) {

@@ -20,6 +20,16 @@ import (
 // client cannot have the node call its own route.
 var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "X-Aqueduct-Total-Jobs"}
 
+// proxyHeaderOf returns one of the proxyHeaders that r has, or "".
+func proxyHeaderOf(r *http.Request) string {
+	for _, name := range proxyHeaders {
+		if r.Header[name] != nil {
+			return name
+		}
+	}
+	return ""
+}
+
 // admitNamed is admit for a client's request to a named route. Only a request that passes it for a route with API keys has
 // routing.KeyPlacesHeader, without which a backend's API key is never sent.
 func (g *Guard) admitNamed(rt mux.Route, r *http.Request) (admitted *http.Request, e *rejection) {
@@ -77,8 +87,8 @@ func whyNotLocal(r *http.Request) string {
 	if from, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !from.Addr().IsLoopback() {
 		return "the request came from " + r.RemoteAddr
 	}
-	if i := slices.IndexFunc(proxyHeaders, func(name string) bool { return r.Header[name] != nil }); i >= 0 {
-		return "the request has the header " + proxyHeaders[i] + " of a proxy"
+	if name := proxyHeaderOf(r); name != "" {
+		return "the request has the header " + name + " of a proxy"
 	}
 	if httpcopy.IsWebSocket(r.Header) && r.Header.Get(protocol.HeaderSessionID) != "" { // a node's /websocket sends it
 		return "the handshake has the header " + protocol.HeaderSessionID + " of a proxy"

@@ -109,7 +109,7 @@ func New(cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	if !c.signer.Enforced() {
-		cfg.Logger.Warn("AQUIFER_PEER_SECRET is not set: any client that reaches this node can pose as another node")
+		cfg.Logger.Warn("AQUIFER_PEER_SECRET is not set: any client in AQUIFER_TRUSTED_NETWORKS can pose as another node")
 	}
 	if c.source, err = cfg.Provider(c.askAssent); err != nil {
 		return nil, err

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Access is the credential that a route requires when tokens are configured. Without tokens, every route is open.
+// Access is the credential that a route requires when tokens are configured. Without tokens, the client's network decides.
 type Access uint8
 
 // A request that another node has signed with the peer secret satisfies every Access.
@@ -19,12 +19,18 @@ const (
 	API
 	// Peer requires a peer signature. No token is sufficient.
 	Peer
-	// Open requires nothing.
+	// Open requires no token.
 	Open
+	// Monitor is like API, but needs no token from a trusted network.
+	Monitor
+	// Anyone requires neither a token nor a trusted network. It is for probes, and for what webhook receivers call.
+	Anyone
 )
 
 // String returns the name of the access level.
-func (a Access) String() string { return [...]string{"admin", "api", "peer", "open"}[a] }
+func (a Access) String() string {
+	return [...]string{"admin", "api", "peer", "open", "monitor", "anyone"}[a]
+}
 
 // UserScope says how a route confines a request with a user token to the data of that user.
 //
@@ -84,6 +90,11 @@ type Route struct {
 	SDKErrors bool
 	// Waits marks a route whose response may wait for a job. Relay and WebSocket imply it.
 	Waits bool
+	// Submits marks a route that accepts jobs. A client outside the trusted networks gets the 503 of a draining node there,
+	// because gateways and control planes keep a job only after that rejection.
+	Submits bool
+	// Redacted, if it is not nil, serves the requests that would be rejected for their token or their network.
+	Redacted http.Handler
 	// Handler never sees the node's token.
 	Handler http.Handler
 }

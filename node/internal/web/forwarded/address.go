@@ -10,8 +10,22 @@ const unknownIP = "unknown"
 // nat64 holds the IPv4 clients of a translator (RFC 6052 and RFC 8215).
 var nat64 = netip.MustParsePrefix("64:ff9b::/32")
 
-// parseAddr parses an IP address with or without a port. It returns the zero Addr for anything else.
-func parseAddr(text string) netip.Addr {
+// ParseRanges reads addresses and CIDR ranges that are separated by spaces. It also returns the entries that are neither.
+func ParseRanges(list string) (ranges []netip.Prefix, invalid []string) {
+	for entry := range strings.FieldsSeq(list) {
+		if addr, err := netip.ParseAddr(entry); err == nil {
+			ranges = append(ranges, netip.PrefixFrom(addr.Unmap(), addr.Unmap().BitLen()))
+		} else if prefix, err := netip.ParsePrefix(entry); err == nil && !prefix.Addr().Is4In6() {
+			ranges = append(ranges, prefix)
+		} else {
+			invalid = append(invalid, entry)
+		}
+	}
+	return ranges, invalid
+}
+
+// ParseAddr parses an IP address with or without a port. It returns the zero Addr for anything else.
+func ParseAddr(text string) netip.Addr {
 	if inner, bracketed := strings.CutPrefix(text, "["); bracketed {
 		text, _, _ = strings.Cut(inner, "]")
 	} else if strings.Count(text, ":") == 1 {

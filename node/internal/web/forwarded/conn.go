@@ -69,7 +69,7 @@ func (c *Conn) senderOf(r *http.Request) *sender {
 	if s := c.latest.Load(); s != nil && s.host == r.Host {
 		return s
 	}
-	s := &sender{addr: parseAddr(r.RemoteAddr), host: r.Host}
+	s := &sender{addr: ParseAddr(r.RemoteAddr), host: r.Host}
 	ip := unknownIP
 	if s.addr.IsValid() {
 		ip = s.addr.String()

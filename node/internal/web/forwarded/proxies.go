@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/egress"
 )
@@ -18,21 +17,13 @@ type Proxies struct {
 	ranges     []netip.Prefix
 }
 
-// ParseProxies reads addresses and CIDR ranges that are separated by spaces. It also returns the entries that are neither.
+// ParseProxies reads NoProxies, or a list as ParseRanges does.
 func ParseProxies(list string) (p Proxies, invalid []string) {
 	p.configured = list != ""
 	if list == NoProxies {
 		return p, nil
 	}
-	for entry := range strings.FieldsSeq(list) {
-		if addr, err := netip.ParseAddr(entry); err == nil {
-			p.ranges = append(p.ranges, netip.PrefixFrom(addr.Unmap(), addr.Unmap().BitLen()))
-		} else if prefix, err := netip.ParsePrefix(entry); err == nil && !prefix.Addr().Is4In6() {
-			p.ranges = append(p.ranges, prefix)
-		} else {
-			invalid = append(invalid, entry)
-		}
-	}
+	p.ranges, invalid = ParseRanges(list)
 	return p, invalid
 }
 
@@ -52,7 +43,7 @@ func (p Proxies) Trusts(c *Conn, r *http.Request) bool {
 func (p Proxies) Visitor(r *http.Request) string {
 	c := ConnOf(r.Context())
 	if c == nil { // a node of v0.6.0 has forwarded it; later ones name the user
-		return userAt(parseAddr(ClientIn(r.Header).IP))
+		return userAt(ParseAddr(ClientIn(r.Header).IP))
 	}
 	if lines := r.Header["X-Forwarded-For"]; lines != nil && p.Trusts(c, r) {
 		return userAt(p.lastUntrusted(c.senderOf(r).addr, lines))
@@ -62,7 +53,7 @@ func (p Proxies) Visitor(r *http.Request) string {
 
 // ClientIP returns the address of a request's sender, or at a route's port that of the visitor behind the proxies.
 func (p Proxies) ClientIP(r *http.Request) string {
-	addr := parseAddr(r.RemoteAddr)
+	addr := ParseAddr(r.RemoteAddr)
 	if c := ConnOf(r.Context()); c != nil && p.Trusts(c, r) {
 		addr = p.lastUntrusted(addr, r.Header["X-Forwarded-For"])
 	}
@@ -88,7 +79,7 @@ func (p Proxies) lastUntrusted(hop netip.Addr, lines []string) netip.Addr {
 		for line != "" {
 			var entry string
 			line, entry = cutLast(line)
-			previous := parseAddr(entry)
+			previous := ParseAddr(entry)
 			if !previous.IsValid() {
 				return hop
 			}

@@ -53,6 +53,7 @@ func Diagnose(s Survey) fleetwire.Health {
 			regions = append(regions, fleetwire.Region{Name: name, State: state, Nodes: d.rows(name, state)})
 		}
 	}
+	d.checkTokens()
 	d.checkValkey()
 	d.checkNodes()
 	d.checkVersions()

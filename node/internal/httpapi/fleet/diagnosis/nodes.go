@@ -22,6 +22,9 @@ func (d *diagnosis) checkCluster(nodes []Node) {
 			break
 		}
 	}
+	if len(d.lackingTokens()) > 0 { // that explains a difference
+		return
+	}
 	comparing := filter(nodes, func(n Node) bool { return len(n.Differing) > 0 })
 	if len(comparing) == 0 {
 		return
@@ -31,6 +34,22 @@ func (d *diagnosis) checkCluster(nodes []Node) {
 	if odd := filter(nodes, func(n Node) bool { return n.Version == usual.Version && slices.Contains(usual.Differing, n.ID) }); len(odd) > 0 {
 		d.Faultf("The files of %s differ from those of %s, in routes, limits or tokens. Give them the same files, and run `aquifer reload --fleet`.",
 			ids(odd), usual.ID)
+	}
+}
+
+// lackingTokens returns the nodes without tokens, if another node has some.
+func (d *diagnosis) lackingTokens() []Node {
+	if !slices.ContainsFunc(d.Nodes, func(n Node) bool { return n.Tokens != nil && *n.Tokens }) {
+		return nil
+	}
+	return filter(d.Nodes, func(n Node) bool { return n.Tokens != nil && !*n.Tokens })
+}
+
+// checkTokens reports the nodes through which a client can pass the token check of the others.
+func (d *diagnosis) checkTokens() {
+	if nodes := d.lackingTokens(); len(nodes) > 0 {
+		d.Faultf("No tokens are set on %s, although other nodes have some, so its trusted networks reach the jobs of all nodes "+
+			"without a token. Give every node the same tokens, and restart it.", ids(nodes))
 	}
 }
 

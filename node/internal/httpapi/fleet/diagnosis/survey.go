@@ -31,6 +31,8 @@ type Checks struct {
 	Jobs     int    `json:"jobs"`
 	Drained  bool   `json:"drained"` // its region is
 	NotReady string `json:"not_ready"`
+	// Tokens says whether it requires tokens. A node of v0.12.0 reports nil.
+	Tokens *bool `json:"tokens,omitzero"`
 	// StoreFull means that its store has reached its size limit.
 	StoreFull  bool        `json:"store_full,omitzero"`
 	Conditions []Condition `json:"conditions,omitempty"`

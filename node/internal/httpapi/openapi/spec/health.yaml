@@ -5,7 +5,8 @@ paths:
       operationId: getHealth
       tags: [node]
       summary: Get the node's health
-      security: []
+      description: Anyone gets a 200. The names of members, regions and pools need a token or a trusted network.
+      security: [{}, {bearerToken: [api]}, {headerToken: [api]}]
       responses:
         "200":
           description: The node is running.
@@ -68,8 +69,9 @@ paths:
       operationId: getMetrics
       tags: [node]
       summary: Read Prometheus metrics
-      security: []
+      description: A client in `AQUIFER_TRUSTED_NETWORKS` needs no token, unless it connects through a proxy.
       responses:
+        default: {$ref: "#/components/responses/Error"}
         "200":
           description: The Prometheus text format.
           content:
@@ -174,6 +176,7 @@ components:
         regions: {$ref: "#/components/schemas/Regions"}
         pools: {type: object, description: The pools by ID., additionalProperties: {$ref: "#/components/schemas/Pool"}}
         websocket: {$ref: "#/components/schemas/WebSocketHealth"}
+        names_hidden: {type: boolean, description: "The client may not see names, so `regions`, `pools` and the members in `cluster` are left out."}
         l8_protocol: {type: string}
         l8_public_key: {type: string, description: "The Ed25519 key that verifies the node's deliveries, in base64."}
     AdmissionHealth:
