@@ -270,7 +270,7 @@ type TracingConfig struct {
 // ReplicationConfig configures the copies of jobs in Valkey.
 type ReplicationConfig struct {
 	Mode            string   `section:"Replication" env:"AQUIFER_REPLICATION" envDefault:"off" oneof:"off,valkey" doc:"valkey keeps a copy of each job at AQUIFER_VALKEY_URL, so that the job outlives this node's disk. See docs/operate/replication.md."`
-	Keys            []string `env:"AQUIFER_REPLICATION_KEYS" unit:"secrets" secret:"true" doc:"Comma-separated random secrets of at least 32 characters. The first encrypts the copies and the WebSocket transcripts in Valkey, and any decrypts. Without a key, Valkey's users can read the API keys in jobs."`
+	Keys            []string `env:"AQUIFER_REPLICATION_KEYS" unit:"secrets" secret:"true" doc:"Comma-separated random secrets of at least 32 characters. The first encrypts the copies and the WebSocket transcripts in Valkey, and any decrypts. Replication requires one."`
 	WaitReplicas    int      `env:"AQUIFER_REPLICATION_WAIT_REPLICAS" envDefault:"0" unit:"replicas" min:"0" max:"16" doc:"How many of Valkey's own replicas must have a job before it counts as replicated."`
 	Group           string   `env:"AQUIFER_REPLICATION_GROUP" envDefault:"default" doc:"Name of the group of nodes that take over each other's jobs. Clusters that share a Valkey need different names. With regions, the region's name is appended."`
 	TakeoverSeconds int      `env:"AQUIFER_TAKEOVER_SECONDS" envDefault:"60" unit:"s" min:"1" max:"86400" doc:"How long a node must have reached neither Valkey nor a peer before other nodes take over its jobs. A lower value resumes them sooner, but runs jobs twice after a shorter network fault."`

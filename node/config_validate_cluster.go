@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -185,6 +186,10 @@ func (c *Config) checkReplication(r *settings.Report) {
 	}
 	if !c.Replication.enabled() {
 		return
+	}
+	if len(c.Replication.Keys) == 0 && c.Valkey.URL != "" {
+		r.AddError("AQUIFER_REPLICATION_KEYS", errors.New("must be set with AQUIFER_REPLICATION=valkey, because the copies "+
+			"hold API keys; give all nodes the same value from openssl rand -base64 32"))
 	}
 	if c.Valkey.URL == "" {
 		r.Reject("AQUIFER_REPLICATION", "off"+withoutValkey, c.Replication.Mode)

@@ -154,6 +154,7 @@ func TestBadTLSAndProxySettings(t *testing.T) {
 		"AQUIFER_TLS_CERT_FILE=c.pem": "AQUIFER_TLS_KEY_FILE: required",
 		files:                         "open missing.pem",
 		files + " AQUIFER_CLUSTER_ENABLED=true AQUIFER_CLUSTER_SELF_ADDR=http://a.test": "must be an https URL",
+		"AQUIFER_REPLICATION=valkey AQUIFER_VALKEY_URL=redis://v.test":                  "AQUIFER_REPLICATION_KEYS: must be set",
 		"AQUIFER_EGRESS_PROXY=true":                               "requires HTTPS_PROXY or HTTP_PROXY",
 		"AQUIFER_EGRESS_PROXY=true HTTPS_PROXY=socks5://p.test:1": "HTTPS_PROXY must be http://",
 	} {

@@ -118,7 +118,7 @@ func metricsTable(t *testing.T) string {
 func workOnce(t *testing.T, registry *prometheus.Registry) {
 	t.Helper()
 	cfg := mustConfig(t, "AQUIFER_LISTEN=127.0.0.1:0", "AQUIFER_SHUTDOWN_QUIESCE_MS=0", "AQUIFER_REGISTRY_URL=http://127.0.0.1:1/",
-		"AQUIFER_REPLICATION=valkey", "AQUIFER_VALKEY_URL="+valkeytest.Start(t).URL(), "AQUIFER_WS_STORE=pebble")
+		"AQUIFER_REPLICATION=valkey", "AQUIFER_REPLICATION_KEYS="+strings.Repeat("k", 32), "AQUIFER_VALKEY_URL="+valkeytest.Start(t).URL(), "AQUIFER_WS_STORE=pebble")
 	model := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(model.Close)
 	cfg.Routes = map[string]Route{"llm": {URL: model.URL}, "site": {URLs: model.URL}}

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -23,7 +24,7 @@ func TestReplicatedJobsSurviveKillAndADeletedDisk(t *testing.T) {
 	defer target.Close()
 	dir := t.TempDir()
 	n := newRestartableNode(t, dir, "defaults: {rps: 1000}\nwebhooks: {rps: 1000}\n",
-		"AQUIFER_REPLICATION=valkey", "AQUIFER_VALKEY_URL="+valkeytest.Start(t).URL(), "AQUIFER_SHUTDOWN_QUIESCE_MS=0")
+		"AQUIFER_REPLICATION=valkey", "AQUIFER_REPLICATION_KEYS="+strings.Repeat("k", 32), "AQUIFER_VALKEY_URL="+valkeytest.Start(t).URL(), "AQUIFER_SHUTDOWN_QUIESCE_MS=0")
 	n.begin("AQUIFER_NODE_ID=a")
 	c := n.client()
 	if _, err := c.PauseTarget(t.Context(), target.Listener.Addr().String()); err != nil {

@@ -71,10 +71,11 @@ func checkRouteHeaders(id job.ID, q *job.Request, changes []job.Header) error {
 	if q.Route == "" || len(changes) == 0 {
 		return nil
 	}
-	if routing.UsesBackendKeys(q) {
-		return fault.New(fault.Invalid, "headers must be absent for job %s, which gets its API key from the route %s", id, q.Route)
-	}
 	for _, h := range changes {
+		if stored, _ := q.Header(h.Name); routing.UsesBackendKeys(q) && !strings.Contains(stored, job.Redacted) {
+			return fault.New(fault.Invalid, "headers may replace only the redacted headers of job %s, "+
+				"which gets its API key from the route %s, got %q", id, q.Route, h.Name)
+		}
 		if name := strings.ToLower(h.Name); name == "host" || strings.HasPrefix(name, "x-aqueduct-") || strings.HasPrefix(name, "x-aquifer-") {
 			return fault.New(fault.Invalid, "headers must not have Host or a header of the node for job %s, a route's call, got %q", id, h.Name)
 		}

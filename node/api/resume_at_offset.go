@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
@@ -120,14 +122,19 @@ func (h *handler) awaitResponse(r *http.Request, waiter *relay.Waiter, id job.ID
 // mayRead returns nil if the job's response is available to the caller.
 func mayRead(r *http.Request, s job.Snapshot) error {
 	q := &s.Job.Request
+	needsCredentials := q.Route != "" && r.Header.Get(mux.AdminHeader) == ""
 	switch {
-	case q.Route != "" && r.Header.Get(mux.AdminHeader) == "" && !hasCredentialsOf(r.Header, q):
+	case needsCredentials && q.Attached && q.Withheld == nil && slices.ContainsFunc(q.Headers, isRedacted):
+		return errGone // the call has failed, and the node has no credentials left to compare
+	case needsCredentials && !hasCredentialsOf(r.Header, q):
 		return errOtherKey
 	case q.Route == "" && !q.StreamResponse && !s.State.Phase().Ended():
 		return fault.New(fault.Conflict, "the job has not finished, and was submitted without stream_response")
 	}
 	return nil
 }
+
+func isRedacted(h job.Header) bool { return strings.Contains(h.Value, job.Redacted) }
 
 // hasCredentialsOf reports whether a reader has presented the API key and the other credentials in a route call's headers. Clients
 // do not repeat the call's query. On a route with API keys, the client's API key is a token, which the node has already checked.

@@ -3,15 +3,17 @@ package intake
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // Redrive reruns a finished job as a new job with the same request. It returns the same faults as Submit, and also NotFound if
-// the job does not exist and Conflict if it is unfinished or its payload was withheld.
+// the job does not exist and Conflict if it is unfinished or lacks its body or credentials.
 func (in *Intake) Redrive(ctx context.Context, id job.ID) (Receipt, error) {
 	return in.RedriveEdited(ctx, id, func(*job.Request) error { return nil })
 }
@@ -41,12 +43,13 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 	if err := edit(&request); err != nil {
 		return Receipt{}, err
 	}
-	if request.BatchLine != nil {
+	if request.Attached || request.BatchLine != nil {
+		dropReplacedAPIKey(&request)
 		if err := checkCredentials(id, &request); err != nil {
 			return Receipt{}, err
 		}
-		request.BatchLine = nil // the batch keeps the first result
 	}
+	request.BatchLine = nil // the batch keeps the first result
 	got, err := in.accept(ctx, Submission{Request: &request}, id)
 	if err == nil && in.Record != nil {
 		// The new job runs even if this write fails. The only effect is that a redrive by filter may rerun the old job once more.
@@ -56,15 +59,35 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 	return got, err
 }
 
-// checkCredentials returns a fault if a batch's line still lacks a credential that was redacted when it finished.
-func checkCredentials(id job.ID, q *job.Request) error {
-	if strings.Contains(q.URL, job.Redacted) {
-		return fault.New(fault.Conflict, "job %s cannot be redriven, because a batch does not keep the API key in its URL", id)
+// dropReplacedAPIKey removes Google's redacted parameter key from the URL, if the request has that API key in a header.
+func dropReplacedAPIKey(q *job.Request) {
+	path, query, _ := strings.Cut(q.URL, "?")
+	if _, replaced := q.Header(catalog.GoogleHeader); !replaced {
+		return
 	}
+	kept := slices.DeleteFunc(strings.Split(query, "&"), func(p string) bool { return p == "key="+job.Redacted })
+	q.URL = strings.TrimSuffix(path+"?"+strings.Join(kept, "&"), "?")
+}
+
+// checkCredentials returns a fault if a route's call still lacks a credential that the node has not stored.
+func checkCredentials(id job.ID, q *job.Request) error {
+	var missing []string
 	for _, h := range q.Headers {
-		if h.Value == job.Redacted {
-			return fault.New(fault.Conflict, "headers must have %s to redrive job %s, because a batch does not keep it", h.Name, id)
+		if strings.Contains(h.Value, job.Redacted) {
+			missing = append(missing, h.Name)
 		}
+	}
+	_, query, _ := strings.Cut(q.URL, "?")
+	if slices.Contains(strings.Split(query, "&"), "key="+job.Redacted) {
+		missing = append(missing, catalog.GoogleHeader)
+	}
+	switch {
+	case len(missing) > 0:
+		return fault.New(fault.Conflict, "headers must have %s to redrive job %s, because the node has not stored "+
+			"the call's credentials", strings.Join(slices.Compact(missing), ", "), id)
+	case strings.Contains(q.URL, job.Redacted):
+		return fault.New(fault.Conflict, "job %s cannot be redriven, because the node has not stored the credentials "+
+			"in its URL %.200q; send the call again", id, q.URL)
 	}
 	return nil
 }

@@ -202,7 +202,7 @@ type Finish struct {
 	Job     *job.Job
 	Next    job.State
 	Payload []byte // see Transitions.Finish
-	// ReplaceJob stores Job in place of the inserted job, to add a payload that was withheld or to remove the credentials of a batch.
+	// ReplaceJob stores Job in place of the inserted job, to add a body that was withheld or to remove the credentials of a batch.
 	// If a store ignores it, the job cannot be redriven, or the credentials stay.
 	ReplaceJob bool
 	// Pairs are written with the job by a store that implements KeyValues.

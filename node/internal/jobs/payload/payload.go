@@ -1,5 +1,6 @@
-// Package payload keeps the body and the credentials of an attached job out of the store. A restart cancels such a job, so only
-// a redrive would read them from there. They are therefore stored only if the job fails.
+// Package payload keeps the body and the credentials of an attached job out of the store. A restart cancels such a job,
+// so only a redrive would read them from there. The body is therefore stored only if the job fails. The credentials
+// never are, and a redrive must bring them.
 package payload
 
 import (
@@ -50,7 +51,7 @@ type payload struct {
 }
 
 // New returns a Holder with a memory budget in bytes, or none if it is 0. dir is the argument of tempfile.Create. While diskFull
-// returns true, the payloads of failed jobs are dropped.
+// returns true, the bodies of failed jobs are dropped.
 func New(s store.Store, budget int64, dir string, diskFull func() bool) *Holder {
 	if budget == 0 {
 		budget = math.MaxInt64
@@ -126,7 +127,7 @@ func (h *Holder) Fill(c *dispatch.Call, r *job.Request) {
 	}
 }
 
-// Finish implements store.Transitions. It stores the payload of a job that has failed, and releases the payload of any job.
+// Finish implements store.Transitions. It stores the body of a job that has failed, and releases the payload of any job.
 func (h *Holder) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 	r := &f.Job.Request
 	if r.Withheld == nil {
@@ -155,12 +156,12 @@ func (h *Holder) Finish(ctx context.Context, f store.Finish) (job.Entry, error) 
 	return e, err
 }
 
-// restore returns j with its payload.
+// restore returns j with its body. Its URL and headers stay redacted.
 func (p payload) restore(j job.Job) (_ *job.Job, err error) {
 	if p.spilled != nil {
 		p.body, err = p.spilled.Bytes()
 	}
-	r := &j.Request
-	r.URL, r.Headers, r.Body, r.Withheld = p.url, p.headers, p.body, nil
+	j.Request.Body = p.body
+	j.Request.Withheld = nil
 	return &j, err
 }

@@ -92,7 +92,7 @@ func TestBodyWithoutSpaceIsRejected(t *testing.T) {
 	}
 }
 
-func TestFinishStoresOnlyThePayloadOfAFailedJob(t *testing.T) {
+func TestFinishStoresOnlyTheBodyOfAFailedJob(t *testing.T) {
 	for name, c := range map[string]struct {
 		next             job.State
 		err              error
@@ -108,9 +108,11 @@ func TestFinishStoresOnlyThePayloadOfAFailedJob(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := &recorder{err: c.err}
 			h := payload.New(s, 1, t.TempDir(), func() bool { return c.diskFull })
-			j, want := hold(t, h)
-			if !c.stored {
-				want = j.Request
+			j, whole := hold(t, h)
+			want := j.Request // its credentials are redacted
+			if c.stored {
+				want.Body = whole.Body
+				want.Withheld = nil
 			}
 			_, _ = h.Finish(t.Context(), store.Finish{Job: j, Next: c.next})
 			if s.got.ReplaceJob != c.stored || !reflect.DeepEqual(s.got.Job.Request, want) || h.DiskBytes() != c.held {

@@ -203,7 +203,7 @@ func (m *member) build(env ...string) *node.Node {
 	cfg, _, err := node.FromEnv(append(append([]string{
 		"AQUIFER_LISTEN=127.0.0.1:0", "AQUIFER_NODE_ID=" + m.id, "DB_PATH=" + filepath.Join(m.dir, "db"), "AQUIFER_RESULT_MAX_BYTES=9",
 		"AQUIFER_SHUTDOWN_QUIESCE_MS=0", "AQUIFER_MAX_SYNC_LAG_MS=0", "AQUIFER_RETRY_MAX_BACKOFF_SECONDS=1", "AQUIFER_TAKEOVER_SECONDS=3600",
-		"AQUIFER_REPLICATION=valkey", "AQUIFER_VALKEY_URL=redis://" + m.cable.Addr().String(),
+		"AQUIFER_REPLICATION=valkey", "AQUIFER_REPLICATION_KEYS=" + strings.Repeat("k", 32), "AQUIFER_VALKEY_URL=redis://" + m.cable.Addr().String(),
 	}, m.env...), env...), "host")
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/keyring"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -193,6 +194,20 @@ func TestFailoverThatLosesWritesIsRepaired(t *testing.T) {
 	w.until("the lost copy is back", func() bool { return w.field(tail, "holder") == "a" })
 }
 
+// storePlain makes a copy look like one that v0.12.0 has written without keys.
+func (w *world) storePlain(id string) {
+	w.t.Helper()
+	owner, _ := job.ParseID(id)
+	for _, field := range []string{"job", "state"} {
+		plain, err := keyring.New([]string{strings.Repeat("k", 32)}).Open(owner[:], field, []byte(w.field(id, field)))
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		stored, _ := keyring.New(nil).Seal(owner[:], field, plain)
+		w.Do("HSET", prefix+"job:"+id, field, string(stored), "cipher", "")
+	}
+}
+
 func TestCopiesAreEncryptedAndKeysRotate(t *testing.T) {
 	w := newWorld(t)
 	keys := func(names ...string) string {
@@ -204,17 +219,20 @@ func TestCopiesAreEncryptedAndKeysRotate(t *testing.T) {
 	a := w.start("a")
 	a.pause()
 	id := a.submit(w.job("ada", "k"), "replicated")
+	a.stop()
+	w.storePlain(id)
 	if !strings.Contains(w.field(id, "job"), apiKey) {
 		t.Fatal("the test cannot find the API key in a plain copy")
 	}
 	for _, setting := range []string{keys("1"), keys("2", "1")} {
 		before := w.field(id, "cipher")
-		a.stop()
 		a.run(setting)
 		if w.field(id, "cipher") == before || strings.Contains(w.field(id, "job"), apiKey) {
 			t.Fatalf("with %s, the copy was not encrypted again", setting)
 		}
+		a.stop()
 	}
+	a.run(keys("2"))
 	a.die()
 
 	a = w.start("a", keys("1"))
@@ -229,7 +247,7 @@ func TestCopiesAreEncryptedAndKeysRotate(t *testing.T) {
 
 func TestUnreadableCopyIsForgottenWhenItExpires(t *testing.T) {
 	w := newWorld(t)
-	a := w.start("a", "AQUIFER_REPLICATION_KEYS="+strings.Repeat("k", 32))
+	a := w.start("a", "AQUIFER_REPLICATION_KEYS="+strings.Repeat("1", 32))
 	id := a.submit(w.job("ada", "k"), "replicated")
 	w.until("the copy is finished", func() bool { return w.field(id, "finished") == "1" })
 	a.die()

@@ -160,9 +160,6 @@ func New(c Config) (*Replicator, error) {
 func (r *Replicator) Start(ctx context.Context, node Node) error {
 	r.node = node
 	r.registerMetrics()
-	if len(r.cfg.Keys) == 0 {
-		r.cfg.Logger.Warn("AQUIFER_REPLICATION_KEYS is not set: the copies in Valkey show the API keys and bodies of jobs")
-	}
 	r.resync.due.Store(true)
 	r.loadCheckpoints(ctx)
 	err := r.acquire(ctx)

@@ -107,7 +107,7 @@ func (w *world) environment(m *member) []string {
 		env = append(env, "AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true", "AQUIFER_REMOTE_RESULT_ENABLED=true")
 	}
 	if w.replicated {
-		env = append(env, "AQUIFER_REPLICATION=valkey")
+		env = append(env, "AQUIFER_REPLICATION=valkey", "AQUIFER_REPLICATION_KEYS="+strings.Repeat("k", 32))
 	}
 	if w.failover {
 		env = append(env, "AQUIFER_REGION_FAILOVER=jobs", "AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true", "AQUIFER_CLUSTER_VALKEY_PREFIX="+m.region())

@@ -3,10 +3,12 @@ package models_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -75,7 +77,7 @@ func TestViaRedrivesAFailedCallButNoCompletedOne(t *testing.T) {
 					t.Errorf("the stored request is shown as %+v, and the withheld one as %+v", a, b)
 				}
 				s.WantRedrive(completed, 409, "its request was not stored")
-				s.WantRedrive(failed, 201, "")
+				s.RedriveMarked(failed).Want(t, 201, "")
 				s.Node.WaitIdle()
 				s.WantMarkedRequests(3)
 			}, fixture.Route(0), backend)
@@ -112,4 +114,51 @@ func TestViaRecordOutlivesItsNodeWithoutThePayload(t *testing.T) {
 		}
 		r.WantRedrive(id, 409, "its request was not stored")
 	}, fixture.Route(0))
+}
+
+func TestFailedCallKeepsNoCredentialsAndItsRedriveBringsThem(t *testing.T) {
+	const path, body = "/via/api/v1/chat/completions", `{"model":"m","messages":[{"role":"user"}]}`
+	fixture.OnBothStores(t, func(t *testing.T, s *fixture.Stage) {
+		send := func(path, body string, headers ...string) *fixture.ViaCall {
+			return s.StartViaRequest("POST", path, body, headers...).Wait()
+		}
+		s.Target.Reply(nodetest.Reset(), nodetest.Reset(), nodetest.Reset(), nodetest.Reset(), nodetest.Text("done"))
+		inHeaders := send(path, body, "Authorization", "Bearer OLD", "Cookie", "id=OLD").Want(t, 502, "").ID()
+		inQuery := send(path+"?alt=sse&key=OLD", body).Want(t, 502, "").ID()
+		signed := send(path+"?sig=OLD", body).Want(t, 502, "").ID()
+		without := send(path, body).Want(t, 502, "").ID()
+		s.Node.Stop()
+		s.Node.Start()
+
+		s.WantRedrive(inHeaders, 409, "headers must have Authorization, Cookie")
+		s.WantRedrive(inQuery, 409, "headers must have X-Goog-Api-Key")
+		s.WantRedrive(signed, 409, "credentials in its URL")
+		s.StartViaRequest("GET", "/jobs/"+inHeaders+"/response", "", "Authorization", "[redacted]", "Cookie", "[redacted]").Want(t, 410, "")
+		if got := send("/jobs/redrive", "").Want(t, 200, without).Body; strings.Count(got, "redrive_of") != 1 {
+			t.Errorf("the filter has redriven a call without its credentials: %s", got)
+		}
+		s.Node.WaitIdle()
+		send("/jobs/redrive", `{"headers":{"authorization":"Bearer NEW","Cookie":"id=NEW"}}`).Want(t, 200, inHeaders)
+		s.Node.WaitIdle()
+		send("/jobs/"+inQuery+"/redrive", `{"headers":{"X-Goog-Api-Key":"NEW"}}`).Want(t, 201, "")
+		s.Node.WaitIdle()
+		got := s.Target.Requests()[4:]
+		if text := fmt.Sprint(got); len(got) != 3 || strings.Contains(text, "OLD") || strings.Contains(text, "redacted") {
+			t.Fatalf("the target got %s", text)
+		}
+		if got[1].Header.Get("Authorization") != "Bearer NEW" || string(got[1].Body) != body || got[2].Header.Get("X-Goog-Api-Key") != "NEW" {
+			t.Errorf("the target got %v", got)
+		}
+	}, fixture.Route(0))
+}
+
+func TestRedriveOnARouteWithAPIKeysTakesOnlyTheRedactedHeaders(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Reply(nodetest.Reset(), nodetest.Text("done"))
+		id := s.As("ada", "POST", "/via/api/v1/responses", `{"model":"m"}`, "Session-Id", "s").Want(t, 502, "").ID()
+		redrive := "/jobs/" + id + "/redrive"
+		s.As("ada", "POST", redrive, "").Want(t, 409, "headers must have Session-Id")
+		s.As("ada", "POST", redrive, `{"headers":{"Session-Id":"s","OpenAI-Project":"other"}}`).Want(t, 400, "only the redacted")
+		s.As("ada", "POST", redrive, `{"headers":{"Session-Id":"s"}}`).Want(t, 201, "")
+	}, fixture.KeyedRoute(), fixture.WithUserTokens)
 }

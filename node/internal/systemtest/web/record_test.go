@@ -92,7 +92,7 @@ func TestWebRequestUnderViaKeepsItsResponseAndIsStoredIfItFails(t *testing.T) {
 		failed := s.StartMarked().Want(t, 502, "").ID()
 		s.Node.Stop()
 		s.Node.Start()
-		s.WantRedrive(failed, 201, "")
+		s.RedriveMarked(failed).Want(t, 201, "")
 		s.Node.WaitIdle()
 		s.WantMarkedRequests(3)
 	}, func(c *node.Config) {

@@ -21,7 +21,8 @@ func TestDocumentedACLServesEveryFeature(t *testing.T) {
 	rules := regexp.MustCompile("~aquifer:[^`]*").FindString(string(page))
 	v.Valkey.Do(strings.Fields("ACL SETUSER aquifer on >PASSWORD " + rules)...)
 	url := "AQUIFER_VALKEY_URL=redis://aquifer:PASSWORD@" + v.Valkey.Addr
-	a, stop := v.Node(url, "AQUIFER_REPLICATION=valkey", "AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true", "AQUIFER_REMOTE_RESULT_ENABLED=true",
+	keys := "AQUIFER_REPLICATION_KEYS=" + strings.Repeat("k", 32)
+	a, stop := v.Node(url, "AQUIFER_REPLICATION=valkey", keys, "AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true", "AQUIFER_REMOTE_RESULT_ENABLED=true",
 		"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_PROVIDER=valkey", "AQUIFER_CLUSTER_SELF_ADDR=http://127.0.0.1:1",
 		"AQUIFER_PEER_SECRET=a secret of this fleet", "AQUIFER_NODE_ID=a")
 	valkeytest.Until(t, func() error {
@@ -39,7 +40,7 @@ func TestDocumentedACLServesEveryFeature(t *testing.T) {
 		}
 		return nil
 	})
-	b, _ := v.Node(url)
+	b, _ := v.Node(url, keys)
 	client, backend := v.Open(a, "session_id=s")
 	backend.Event("e1")
 	client.Expect("event e1")
