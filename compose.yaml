@@ -27,6 +27,8 @@ x-sink: &sink
 
 x-settings: &settings
   CONFIG_PATH: /etc/aquifer/targets.yaml
+  # The nodes have no tokens, and a published port reaches them from Docker's network. Publish ports only on 127.0.0.1.
+  AQUIFER_TRUSTED_NETWORKS: private
   AQUIFER_SHUTDOWN_KEEP_BACKLOG: "true"
   AQUIFER_CLUSTER_ENABLED: "true"
   AQUIFER_WS_DEFAULT_UPSTREAM: ws://target:9000
@@ -111,6 +113,7 @@ services:
     profiles: [haproxy]
     command: [haproxy, -f, haproxy.cfg]
     working_dir: /etc/aquifer/haproxy
+    environment: {HAPROXY_BIND: 0.0.0.0} # inside the container
     ports: ["127.0.0.1:${PORT_HAPROXY:-8080}:8080"]
     volumes: [*targets]
     restart: unless-stopped

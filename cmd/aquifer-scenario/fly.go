@@ -133,6 +133,10 @@ func (f *regionalFleet) runRecipe(ctx context.Context, script string, options ..
 		}
 	}
 	env, err := flytest.Deploy(ctx, f.dir, script, options...)
+	if !slices.Contains(options, "--secrets") { // the clients of such a scenario send no token
+		delete(env, "AQUIFER_API_TOKENS")
+		delete(env, "AQUIFER_ADMIN_TOKENS")
+	}
 	for _, m := range f.members() {
 		for name, value := range env {
 			m.Env[name] = strings.ReplaceAll(value, flyValkeyHost, f.valkeyAddrs[regionOf(string(m.id))])

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -185,5 +186,30 @@ func TestDockerPageMatchesComposeFile(t *testing.T) {
 		if _, there := file.Services[first]; !there {
 			t.Errorf("%q: there is no service %s", m[0], first)
 		}
+	}
+}
+
+// A recipe without tokens serves every client that reaches a published port, also through a proxy.
+func TestOnlyRecipesOnLoopbackTrustANetwork(t *testing.T) {
+	files := []string{"../../compose.yaml", "../../fly.toml"}
+	for _, pattern := range []string{"Dockerfile", "*.*", "*/*.*", "*/*/*.*"} {
+		found, _ := filepath.Glob("../../deploy/" + pattern)
+		files = append(files, found...)
+	}
+	var trusting []string
+	for _, name := range files {
+		text := readFile(t, name)
+		if !regexp.MustCompile(`(?m)^[^#\n]*AQUIFER_TRUSTED_NETWORKS *[:=,]`).MatchString(text) {
+			continue
+		}
+		trusting = append(trusting, strings.TrimPrefix(name, "../../"))
+		for _, ports := range regexp.MustCompile(`(?m)^ +ports:.*`).FindAllString(text, -1) {
+			if strings.Count(ports, `"127.0.0.1:`) != strings.Count(ports, ",")+1 {
+				t.Errorf("%s has %s", name, ports)
+			}
+		}
+	}
+	if want := []string{"compose.yaml", "deploy/canalis/compose.yaml", "deploy/fly/deploy.sh"}; !slices.Equal(trusting, want) {
+		t.Errorf("%q set the list, want %q", trusting, want)
 	}
 }

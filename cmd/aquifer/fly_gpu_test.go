@@ -13,7 +13,7 @@ import (
 const flyGPUExample = "../../deploy/fly/gpu.yaml"
 
 func TestFlyGPUExampleUsesTheNearestServerAndSpillsToAllRegions(t *testing.T) {
-	environ := append(flyEnv(t), "CONFIG_PATH="+flyGPUExample, "GPU_API_KEY=secret",
+	environ := append(flyEnv(t), "CONFIG_PATH="+flyGPUExample, "GPU_API_KEY=secret", "AQUIFER_CLUSTER_GOSSIP_KEY="+strings.Repeat("A", 32),
 		"AQUIFER_PEER_SECRET="+strings.Repeat("p", 32), "AQUIFER_API_TOKENS="+strings.Repeat("t", 32))
 	cfg, warnings, err := node.FromEnv(environ, "host")
 	if err != nil || len(warnings) > 0 {

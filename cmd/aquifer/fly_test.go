@@ -80,7 +80,11 @@ func TestFlyConfigurationStartsANodeAndLetsItStop(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg, warnings, err := node.FromEnv(flyEnv(t), "host")
+	if _, _, err := node.FromEnv(flyEnv(t), "host"); err == nil {
+		t.Error("a node starts without the script's secrets, so a plain fly deploy could publish it")
+	}
+	root, _ := filepath.Abs("../..")
+	cfg, warnings, err := node.FromEnv(machineEnv(t, t.TempDir(), root, []string{"shop", "ord", "ams"}), "host")
 	if err != nil || len(warnings) > 0 || len(cfg.Cluster.Join) != 1 {
 		t.Fatalf("%v, warnings %v, cluster %+v", err, warnings, cfg.Cluster)
 	}
@@ -94,6 +98,9 @@ func TestFlyConfigurationStartsANodeAndLetsItStop(t *testing.T) {
 	wait, err := time.ParseDuration(string(regexp.MustCompile(`(?m)^wait_timeout = "(\w+)"`).FindSubmatch(toml)[1]))
 	if err != nil || wait <= kill {
 		t.Errorf("wait_timeout is %v, %v; a stop may take %v", wait, err, kill)
+	}
+	if !strings.Contains(string(toml), `handlers = ["http"]`) {
+		t.Error("without X-Forwarded-For, the clients of Fly Proxy could read the metrics")
 	}
 	if regexp.MustCompile(`(?m)^(\[http_service|port = (80|443)\b)`).Match(toml) {
 		t.Error("a plain fly deploy would give a service on a standard port a public address without asking")

@@ -43,11 +43,14 @@ func startHAProxy(t *testing.T, ids ...string) *haproxyDoor {
 	t.Cleanup(transport.CloseIdleConnections)
 	d := &haproxyDoor{client: &http.Client{Transport: transport}, stubs: map[string]*httptest.Server{}}
 	config := regexp.MustCompile(`(?m)^  server .*\n`).ReplaceAllString(readFile(t, haproxyRecipe+"haproxy.cfg"), "")
-	config = strings.Replace(config, "bind :8080", "bind fd@3", 1)
+	config = strings.Replace(config, `bind "${HAPROXY_BIND-127.0.0.1}:8080"`, "bind fd@3", 1)
 	config += "  timeout check 1m\n" // a busy machine must not make a node seem dead
 	for _, id := range ids {
 		d.stubs[id] = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
+			if r.URL.Path != "/ready" && r.Header.Get("X-Forwarded-For") == "" {
+				t.Errorf("%s lacks X-Forwarded-For, so a node would take its client for a local one", r.URL)
+			}
 			if r.Header.Get("Unavailable") == id {
 				w.WriteHeader(http.StatusServiceUnavailable)
 			}

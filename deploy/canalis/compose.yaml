@@ -18,6 +18,8 @@ x-node: &node
 
 x-settings: &settings
   CONFIG_PATH: /etc/aquifer/canalis/targets.yaml
+  # Canalis passes on no token, so every client that reaches it may submit jobs. Publish ports only on 127.0.0.1.
+  AQUIFER_TRUSTED_NETWORKS: private
   AQUIFER_REGISTRY_URL: http://canalis:8080/register
   AQUIFER_INBOUND_RPS_ENABLED: "true" # advertises a rate for a user's backlog, which Canalis otherwise sends at 100 jobs a second
   # The nodes form no cluster, which would override Canalis' placement. They share idempotency keys, results and WebSocket

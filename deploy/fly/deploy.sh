@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Creates or updates an Aquifer fleet on Fly.io. It is safe to run again: it never removes a Machine, and changes a setting or
-# a secret of an existing app only if an option asks for that.
+# a secret of an existing app only if an option asks for that. It does add those that a node needs.
 set -euo pipefail
 
 usage() {
@@ -11,7 +11,7 @@ Usage: deploy/fly/deploy.sh [OPTION...] APP REGION...
   REGION...       all regions of the fleet, such as: ord iad ams
   --config FILE   YAML file with routes and limits; pass it every time
   --site          publish the route at port 8088 on the internet, as in site.yaml; pass it every time
-  --secrets FILE  NAME=value lines, such as tokens and API keys; the app keeps them
+  --secrets FILE  NAME=value lines, such as tokens and API keys; the app keeps them; a new app without tokens gets generated ones
   --valkey URL    Valkey that all regions share, for copies of jobs, idempotency keys and WebSocket transcripts; the app keeps it
   --org ORG       organization of a new app
   --machines N    least number of Machines in each region (default 2)
@@ -110,8 +110,9 @@ if [[ -z $site && $existing =~ \"internal_port\":\ *8088 ]]; then
 elif [[ -n $site && $existing =~ \"internal_port\":\ *8080 ]]; then
 	fail "$app was deployed without --site; choose another app for the site"
 fi
+has_secret AQUIFER_PEER_SECRET || [[ $existing == *'"region"'* ]] || new=true # created, but never deployed
 tokens='AQUIFER_(API|ADMIN|USER)_TOKENS(_FILE)?'
-if [[ -z $site ]] && grep -qE 'v[46].*public' <<<"$addresses" && ! has_secret "$tokens"; then
+if [[ -z $site && -z $new ]] && grep -qE 'v[46].*public' <<<"$addresses" && ! has_secret "$tokens"; then
 	fail "$app has a public address and no tokens, so anyone could submit jobs; run fly ips release, or pass tokens in --secrets"
 fi
 if [[ -z $config && $existing == *"$config_path"* ]]; then
@@ -140,7 +141,20 @@ set_default() {
 }
 
 notes=''
-has_secret AQUIFER_PEER_SECRET || [[ $existing == *'"region"'* ]] || new=true # created, but never deployed
+if [[ -n $new ]] && ! has_secret "$tokens"; then
+	new_tokens=AQUIFER_API_TOKENS=$(random_secret)$'\n'AQUIFER_ADMIN_TOKENS=$(random_secret)$'\n'
+	staged+=$new_tokens
+	notes+=$'Generated these tokens. Store them now, because Fly.io does not show a secret again:\n'$new_tokens
+fi
+# The list is a secret, so that it stays the same if the tokens are removed. A node then refuses to start.
+if has_secret "$tokens"; then
+	# The scraper connects from the Machine's host over IPv4. So does Fly Proxy, but its X-Forwarded-For makes a node ask for a token.
+	set_default AQUIFER_TRUSTED_NETWORKS 172.16.0.0/12 \
+		"Set AQUIFER_TRUSTED_NETWORKS=172.16.0.0/12: Fly.io's scraper reads the metrics without a token. Other scrapers need one."
+else
+	set_default AQUIFER_TRUSTED_NETWORKS private \
+		"Set AQUIFER_TRUSTED_NETWORKS=private: the app has no tokens, so anything in your private network can use its API."
+fi
 if [[ -n $new ]]; then
 	set_default AQUIFER_REGION_FAILOVER jobs \
 		"Set AQUIFER_REGION_FAILOVER=jobs: jobs and their data may leave a region that fails. To forbid that, set it to off in --secrets.
@@ -155,6 +169,10 @@ elif has_secret AQUIFER_VALKEY_URL; then
 		notes+=$'Without AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true in --secrets, a job that is resubmitted in another region runs twice.\n'
 	has_setting AQUIFER_REPLICATION ||
 		notes+=$'Without AQUIFER_REPLICATION=valkey and AQUIFER_REPLICATION_KEYS in --secrets, jobs are lost with their volume.\n'
+fi
+if has_secret AQUIFER_REPLICATION && ! has_setting AQUIFER_REPLICATION_KEYS && ! grep -qE '^AQUIFER_REPLICATION *= *off' <<<"$staged"; then
+	fail "$app has AQUIFER_REPLICATION without AQUIFER_REPLICATION_KEYS, so its nodes would not start. Nothing was changed.
+Pass a key from openssl rand -hex 32 in --secrets. If replication is off, run: fly secrets unset AQUIFER_REPLICATION --stage --app $app"
 fi
 for name in "${generated[@]}"; do
 	has_secret "$name" || staged+=$name=$(random_secret)$'\n'

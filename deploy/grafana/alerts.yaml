@@ -8,7 +8,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
-          description: The jobs on the node's disk wait until it runs again. Restart it on the same volume.
+          description: >-
+            The jobs on the node's disk wait until it runs again. Restart it on the same volume. If the scrape gets 401 or 403,
+            add Prometheus to the node's AQUIFER_TRUSTED_NETWORKS.
       - alert: AquiferRegionLost
         expr: max by (job) (aquifer_regions_lost) > 0
         for: 1m
