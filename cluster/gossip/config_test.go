@@ -69,9 +69,12 @@ func TestParseJoin(t *testing.T) {
 	if err != nil || len(got) != 4 {
 		t.Errorf("%q, %v", got, err)
 	}
-	for _, bad := range []string{"a:b", "a:0", "a:70000", ":7946", "http://a", "a/b", "a@b", "[fdaa::3]x"} {
+	for _, bad := range []string{"a:b", "a:0", "a:70000", ":7946", "http://a", "a/b", "[fdaa::3]x"} {
 		if _, err := gossip.ParseJoin("good," + bad); err == nil || !strings.Contains(err.Error(), bad) {
 			t.Errorf("%q: %v", bad, err)
 		}
+	}
+	if _, err := gossip.ParseJoin("u:secret,x@b"); err == nil || !strings.HasSuffix(err.Error(), `got "[redacted]@b"`) {
+		t.Errorf("with a password: %v", err)
 	}
 }

@@ -219,7 +219,7 @@ func TestClusterOnTheValkeyOfCanalisHonorsItsAssignments(t *testing.T) {
 
 func TestClusterWarnsThatItOverridesThePlacementOfCanalis(t *testing.T) {
 	for _, name := range []string{"AQUIFER_REGISTRY_RESERVED_FOR", "AQUIFER_REGISTRY_ROLE", "AQUIFER_REGISTRY_POOLS"} {
-		alone := []string{"AQUIFER_REGISTRY_URL=http://canalis/register", name + "=ws"}
+		alone := []string{"AQUIFER_REGISTRY_URL=http://canalis/register", "AQUIFER_TRUSTED_NETWORKS=private", name + "=ws"}
 		mustConfig(t, alone...)
 		_, warnings, err := node.FromEnv(append(alone, "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=http://a:8080"), "a")
 		if err != nil || len(warnings) != 1 || warnings[0].Name != name {
