@@ -34,7 +34,7 @@ func TestUsersRequestIsCheckedBeforeItGoesToTheProxy(t *testing.T) {
 	} {
 		for _, scheme := range []string{"http://", "https://"} {
 			for ctx, want := range map[context.Context]bool{user: want, t.Context(): false} {
-				_, err := c.Do(ctx, Request{Method: http.MethodGet, URL: scheme + host}) //nolint:bodyclose // no response
+				_, err := c.Do(ctx, Request{Method: http.MethodGet, URL: scheme + host})
 				if _, blocked := errors.AsType[*BlockedError](err); blocked != want || !want && !errors.Is(err, errDialed) {
 					t.Errorf("%s%s for a user (%t): got %v, want blocked: %t", scheme, host, ctx == user, err, want)
 				}

@@ -32,6 +32,7 @@ paths:
       summary: Redrive the finished jobs that match a filter
       description: >-
         Without `status` and `response_status`, the filter selects failed jobs. It always implies `redrivable`.
+        It skips a route's call whose credentials were not stored, unless `headers` has them.
         Without `user_id`, the request needs an admin token or a user token.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
@@ -65,6 +66,7 @@ paths:
       operationId: redriveJob
       tags: [jobs]
       summary: Run a finished job again as a new job
+      description: A route's call whose credentials were not stored gets 409, unless `headers` has them.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
       requestBody: {$ref: "#/components/requestBodies/HeaderChanges"}
