@@ -48,7 +48,7 @@ func TestClusterConfigProblems(t *testing.T) {
 			trustsPrivate, tt.provider, tt.setting)
 	}
 	checkRejected(t, `must be 1 to 128 visible ASCII characters without "," and "=", got "a b"`, "AQUIFER_NODE_ID=n",
-		"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=http://a:8080", "AQUIFER_CLUSTER_SELF_ID=a b", trustsPrivate)
+		"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=http://a:8080", trustsPrivate, "AQUIFER_CLUSTER_SELF_ID=a b")
 }
 
 func TestOversizedGossipMetadataIsRejected(t *testing.T) {

@@ -60,8 +60,9 @@ func reloadWith(t *testing.T, n *Node, path, text string) error {
 
 func wantMetrics(t *testing.T, n *Node, lines ...string) {
 	t.Helper()
-	w := httptest.NewRecorder()
-	auth.Grant(n.Handler(), mux.API).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
+	r, w := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil), httptest.NewRecorder()
+	r.RemoteAddr = "127.0.0.1:1"
+	auth.Grant(n.Handler(), mux.API).ServeHTTP(w, r)
 	metrics := w.Body.String()
 	for _, line := range lines {
 		if !strings.Contains(metrics, "\n"+line+"\n") {

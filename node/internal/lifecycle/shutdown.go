@@ -69,16 +69,22 @@ func (n *Node) Shutdown(grace time.Duration) error {
 		step{"requests", func() error { <-served; <-servedEmbedded; return nil }})
 	stopServing()
 	n.Embedded.Close()
-	handlersEnd := time.Now().Add(min(time.Until(plan.servers), MaxPhaseTime))
-	servers := runPhase(plan.servers, log,
-		step{"server", n.Server.Close}, step{"debug server", n.closeDebug}, step{"background tasks", n.background.Wait})
-	n.awaitRequests(handlersEnd)
+	servers := n.closeServers(plan.servers)
 	left := n.Unfinished()
 	features := runPhase(plan.features, log, n.stopSteps(plan.features)...)
 	late := runPhase(plan.late, log, step{"late attempts", n.queues.Wait})
 	store := runPhase(plan.store, log, step{"store", n.Close})
 	log.Info("stopped", "left_on_disk", left)
 	return errors.Join(aborted, servers, features, late, store)
+}
+
+// closeServers cuts the remaining connections, and waits for their handlers and the background tasks.
+func (n *Node) closeServers(deadline time.Time) error {
+	handlersEnd := time.Now().Add(min(time.Until(deadline), MaxPhaseTime))
+	err := runPhase(deadline, n.Logger,
+		step{"server", n.Server.Close}, step{"debug server", n.closeDebug}, step{"background tasks", n.background.Wait})
+	n.awaitRequests(handlersEnd)
+	return err
 }
 
 func (n *Node) beforePortCloses(ctx context.Context, calls *callDrain) {
