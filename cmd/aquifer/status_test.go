@@ -91,6 +91,7 @@ func TestStatusIsNotOKWhileTheNodeIsNotReady(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	node.Token = "a user token"
 	s, err := new(statusCommand).read(t.Context(), node, io.Discard)
 	if got := s.format(server.URL); err != nil || !strings.HasPrefix(got, "node      not ready (the disk is full)\n") {
 		t.Errorf("got %q, error %v", got, err)

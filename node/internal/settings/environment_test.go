@@ -13,6 +13,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 )
 
+// trustsPrivate lets a node without tokens have members, regions and a control plane on other machines.
+const trustsPrivate = "AQUIFER_TRUSTED_NETWORKS=private"
+
 func mustConfig(t testing.TB, environ ...string) node.Config {
 	t.Helper()
 	c, warnings, err := node.FromEnv(environ, "host-1")
@@ -91,9 +94,9 @@ func TestTypedValuesEqualTheirPlainForm(t *testing.T) {
 		"CONFIG_PATH=testdata/targets.yaml":       {"testdata/targets.yaml\r", `"testdata/targets.yaml"`},
 	} {
 		name, _, _ := strings.Cut(plain, "=")
-		want := mustConfig(t, plain)
+		want := mustConfig(t, plain, trustsPrivate)
 		for _, value := range typed {
-			if got, warnings, err := node.FromEnv([]string{name + "=" + value}, "host-1"); !reflect.DeepEqual(got, want) || len(warnings) > 0 {
+			if got, warnings, err := node.FromEnv([]string{name + "=" + value, trustsPrivate}, "host-1"); !reflect.DeepEqual(got, want) || len(warnings) > 0 {
 				t.Errorf("%s=%q is not read as %s: warnings %v, error %v", name, value, plain, warnings, err)
 			}
 		}

@@ -28,7 +28,7 @@ func TestSecretsAreRedacted(t *testing.T) {
 	if !slices.Equal(got, []string{"[redacted]", "", "shown", "http://[redacted]@host/", "http://host/"}) {
 		t.Errorf("shown as %q", got)
 	}
-	bad := problemsOf(t, "AQUIFER_REGISTRY_URL=http://me:hunter2@canalis/register")
+	bad := problemsOf(t, "AQUIFER_REGISTRY_URL=http://me:hunter2@canalis/register", trustsPrivate)
 	if len(bad) != 1 || bad[0].Value != "http://[redacted]@canalis/register" {
 		t.Errorf("refused with %v", bad)
 	}
@@ -36,7 +36,7 @@ func TestSecretsAreRedacted(t *testing.T) {
 
 // Print redacts each URL setting that may contain a secret, also when another setting inherits the URL.
 func TestPrintHidesURLs(t *testing.T) {
-	c := mustConfig(t, "AQUIFER_VALKEY_URL=redis://sentinel:26379?master_set=m&sentinel_password=SENTSECRET",
+	c := mustConfig(t, "AQUIFER_VALKEY_URL=redis://sentinel:26379?master_set=m&sentinel_password=SENTSECRET", trustsPrivate,
 		"AQUIFER_REGISTRY_URL=http://canalis/register?token=SENTSECRET", "AQUIFER_DRAIN_WEBHOOK_URL=http://sink/drain?token=SENTSECRET")
 	var out bytes.Buffer
 	if err := c.Print(&out); err != nil {
@@ -112,7 +112,7 @@ func TestPrintShowsWholeTargets(t *testing.T) {
 func TestPrintedInstanceTTL(t *testing.T) {
 	var out strings.Builder
 	c := mustConfig(t, "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_PROVIDER=valkey", "AQUIFER_CLUSTER_SELF_ADDR=http://a:8080",
-		"AQUIFER_VALKEY_URL=valkey://h", "AQUIFER_CLUSTER_HEARTBEAT_SECONDS=20")
+		"AQUIFER_VALKEY_URL=valkey://h", "AQUIFER_CLUSTER_HEARTBEAT_SECONDS=20", trustsPrivate)
 	if err := c.Print(&out); err != nil || !strings.Contains(out.String(), "\nAQUIFER_CLUSTER_INSTANCE_TTL_SECONDS=60\n") {
 		t.Errorf("%v, printed %s", err, &out)
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 func fleetEnv() []string {
-	return []string{"AQUIFER_REGION=ord", "AQUIFER_REGIONS=ord=http://ord.test,ams=http://ams.test"}
+	return []string{trustsPrivate, "AQUIFER_REGION=ord", "AQUIFER_REGIONS=ord=http://ord.test,ams=http://ams.test"}
 }
 
 func TestRegionsAreReadAndPrinted(t *testing.T) {

@@ -46,7 +46,7 @@ func TestUnusedSettingsWarn(t *testing.T) {
 			[]node.Warning{{Name: "AQUIFER_CLUSTER_VALKEY_URL", Text: "it has no effect unless AQUIFER_CLUSTER_PROVIDER is valkey"}},
 		},
 	} {
-		_, got, err := node.FromEnv(tt.environ, "host-1")
+		_, got, err := node.FromEnv(append(tt.environ, trustsPrivate), "host-1")
 		if err != nil || !slices.Equal(got, tt.want) {
 			t.Errorf("%v: got %v, %v, want %v", tt.environ, got, err, tt.want)
 		}
@@ -69,7 +69,7 @@ func TestPrintedSettingsLoadWithoutWarnings(t *testing.T) {
 		{"AQUIFER_VALKEY_URL=valkey://h", "AQUIFER_NODE_ID=n"},
 		{"AQUIFER_VALKEY_URL=valkey://h", "AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=http://a:8080"},
 	} {
-		c := mustConfig(t, environ...)
+		c := mustConfig(t, append(environ, trustsPrivate)...)
 		var out bytes.Buffer
 		if err := c.Print(&out); err != nil {
 			t.Fatal(err)

@@ -38,7 +38,7 @@ func TestServiceURLs(t *testing.T) {
 		"http://control/register\n":              true,
 	} {
 		for _, environ := range [][]string{
-			{"AQUIFER_REGISTRY_URL=" + url}, {"AQUIFER_DRAIN_WEBHOOK_URL=" + url, "AQUIFER_DRAIN_ENABLED=true"},
+			{"AQUIFER_REGISTRY_URL=" + url, trustsPrivate}, {"AQUIFER_DRAIN_WEBHOOK_URL=" + url, "AQUIFER_DRAIN_ENABLED=true"},
 		} {
 			_, _, err := node.FromEnv(environ, "host-1")
 			var bad *node.ConfigError

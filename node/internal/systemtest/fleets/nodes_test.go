@@ -95,6 +95,7 @@ func (w *world) environment(m *member) []string {
 	}
 	env := []string{
 		"DB_PATH=/data/aquifer.db", "CONFIG_PATH=" + filepath.Join(w.dir, m.region()), "AQUIFER_NODE_ID=" + m.Name, "AQUIFER_LISTEN=:80",
+		"AQUIFER_TRUSTED_NETWORKS=0.0.0.0/0",
 		"AQUIFER_PEBBLE_CACHE_MB=8", "AQUIFER_MEMORY_LIMIT_MB=0", "AQUIFER_PEER_SECRET=a secret of this fleet",
 		"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_PROVIDER=" + w.provider, "AQUIFER_CLUSTER_SELF_ADDR=" + m.URL(),
 	}

@@ -33,7 +33,7 @@ func TestStartWithoutAPortToAdvertise(t *testing.T) {
 		return lc.Listen(ctx, "unix", socket)
 	}
 	for range 2 {
-		n, err := node.New(mustConfig(t, "AQUIFER_REGISTRY_URL=http://canalis/register", "DB_PATH=store"), node.Deps{Listen: listen, FS: fs})
+		n, err := node.New(mustConfig(t, "AQUIFER_REGISTRY_URL=http://localhost/register", "DB_PATH=store"), node.Deps{Listen: listen, FS: fs})
 		if err != nil {
 			t.Fatal(err)
 		}

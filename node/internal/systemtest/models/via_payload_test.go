@@ -30,6 +30,7 @@ func TestViaWritesNoPayloadOfASuccessfulCallToDisk(t *testing.T) {
 func checkPayloadOnDisk(t *testing.T, s *fixture.Stage, backend string) {
 	dir, cfg := t.TempDir(), node.DefaultConfig()
 	cfg.Listen, cfg.StoreBackend, cfg.DBPath, cfg.MemoryLimitMB = ":80", backend, filepath.Join(dir, "aquifer.db"), 0
+	cfg.Auth.TrustedNetworks = []string{"0.0.0.0/0"}
 	fixture.Route(0)(&cfg)
 	fixture.Synced(&cfg)
 	s.Node.Stop() // the embedded node takes its address

@@ -41,6 +41,7 @@ func run(t *testing.T, names string, settings map[string]string, play func(f *fl
 			n := f.nodes[name]
 			environ := []string{
 				"DB_PATH=/data/aquifer.db", "CONFIG_PATH=" + file, "AQUIFER_LISTEN=:80", "AQUIFER_NODE_ID=" + name,
+				"AQUIFER_TRUSTED_NETWORKS=0.0.0.0/0",
 				"AQUIFER_PEBBLE_CACHE_MB=8", "AQUIFER_MEMORY_LIMIT_MB=0", "AQUIFER_PEER_SECRET=the secret of this fleet",
 				"AQUIFER_REGION=" + name[:3], "AQUIFER_REGIONS=" + strings.Join(regions, ","),
 			}

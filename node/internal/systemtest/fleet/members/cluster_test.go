@@ -54,6 +54,7 @@ func run(t *testing.T, size int, play func(t *testing.T, c *cluster)) {
 		for i, n := range c.nodes {
 			cfg, _, err := node.FromEnv([]string{
 				"DB_PATH=/data/aquifer.db", "CONFIG_PATH=" + path, "AQUIFER_NODE_ID=" + n.Name, "AQUIFER_LISTEN=:80",
+				"AQUIFER_TRUSTED_NETWORKS=0.0.0.0/0",
 				"AQUIFER_PEBBLE_CACHE_MB=8", "AQUIFER_MEMORY_LIMIT_MB=0", "AQUIFER_PEER_SECRET=the secret of this cluster",
 				"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_PROVIDER=gossip", "AQUIFER_CLUSTER_SELF_ADDR=" + n.URL(),
 				"AQUIFER_CLUSTER_JOIN=" + strings.Join(seeds, ","), "AQUIFER_CLUSTER_GOSSIP_ADVERTISE=" + seeds[i],

@@ -35,6 +35,7 @@ func newFile(t *testing.T, text string) string {
 func startRegion(t *testing.T, f *nodetest.Fleet, name, file string, environ ...string) *nodetest.Node {
 	cfg, _, err := node.FromEnv(append([]string{
 		"DB_PATH=/data/aquifer.db", "CONFIG_PATH=" + file, "AQUIFER_NODE_ID=" + name, "AQUIFER_LISTEN=:80",
+		"AQUIFER_TRUSTED_NETWORKS=0.0.0.0/0",
 		"AQUIFER_PEBBLE_CACHE_MB=8", "AQUIFER_MEMORY_LIMIT_MB=0", "AQUIFER_PEER_SECRET=the secret of this fleet",
 		"AQUIFER_REGION=" + name, "AQUIFER_REGIONS=ord=http://ord.test,iad=http://iad.test,ams=http://ams.test",
 	}, environ...), name)
