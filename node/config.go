@@ -57,12 +57,12 @@ type Config struct {
 	AttemptTimeoutSeconds  int      `section:"Attempts" env:"AQUIFER_ATTEMPT_TIMEOUT_SECONDS" envDefault:"120" unit:"s" min:"0" max:"86400" doc:"Timeout of one attempt, unless the job or the YAML file sets one; 0 means no limit."`
 	RetryMaxBackoffSeconds int      `env:"AQUIFER_RETRY_MAX_BACKOFF_SECONDS" envDefault:"300" unit:"s" min:"1" max:"86400" doc:"Longest backoff between attempts when the target sends no Retry-After."`
 	RetryAfterMaxSeconds   int      `env:"AQUIFER_RETRY_AFTER_MAX_SECONDS" envDefault:"3600" unit:"s" min:"1" max:"86400" doc:"Longest Retry-After that the node honors. Longer values are capped."`
-	MaxResponseBytes       int64    `env:"AQUIFER_RESPONSE_MAX_BYTES" envDefault:"16777216" unit:"bytes" min:"1" doc:"Largest response body that is kept for a webhook or an event. A longer body is truncated and marked as such. POST /proxy streams any size."`
+	MaxResponseBytes       int64    `env:"AQUIFER_RESPONSE_MAX_BYTES" envDefault:"16777216" unit:"bytes" min:"1" doc:"Largest response body that is kept for a result, a webhook or an event. A longer body is truncated and marked as such. POST /proxy streams any size."`
 	FollowRedirects        int      `env:"AQUIFER_FOLLOW_REDIRECTS" envDefault:"0" min:"0" max:"5" doc:"Number of redirects that an attempt follows. With 0, the redirect response is the job's result."`
 	Egress                 string   `env:"AQUIFER_EGRESS" envDefault:"any" oneof:"any,public" doc:"Addresses that the node may connect to. public blocks private, loopback and shared (carrier-grade NAT) addresses. Unless you set any, public applies to user tokens. Link-local and cloud metadata addresses are blocked in both modes."`
 	EgressAllow            []string `env:"AQUIFER_EGRESS_ALLOW" unit:"hosts or CIDRs" doc:"Comma-separated hosts, addresses or CIDRs that are exempt from all blocks of AQUIFER_EGRESS."`
 
-	ResultMaxBytes      int64 `section:"Results and streams" env:"AQUIFER_RESULT_MAX_BYTES" envDefault:"65536" unit:"bytes" min:"0" doc:"How much of a response body is kept for GET /jobs/{id}; 0 keeps none."`
+	ResultMaxBytes      int64 `section:"Results and streams" env:"AQUIFER_RESULT_MAX_BYTES" envDefault:"16777216" unit:"bytes" min:"0" doc:"How much of a response body a job keeps; 0 keeps none. If unset, it follows AQUIFER_RESPONSE_MAX_BYTES, and a response that was relayed to its client keeps 64 KiB."`
 	QueuedTTLSeconds    int   `env:"AQUIFER_QUEUED_TTL_SECONDS" envDefault:"86400" unit:"s" min:"1" max:"31536000" doc:"How long a job may stay unfinished when it has no execute_before."`
 	CompletedTTLSeconds int   `env:"AQUIFER_COMPLETED_TTL_SECONDS" envDefault:"1800" unit:"s" min:"1" max:"31536000" doc:"How long a completed job and its idempotency key are kept. A change applies to jobs that end after it. While the store is full, a value that you have set also deletes older jobs."`
 	FailedTTLSeconds    int   `env:"AQUIFER_FAILED_TTL_SECONDS" envDefault:"7200" unit:"s" min:"1" max:"31536000" doc:"How long a failed job and its idempotency key are kept, and any job after its webhook has failed or was rejected. A change applies as with AQUIFER_COMPLETED_TTL_SECONDS."`
@@ -70,7 +70,7 @@ type Config struct {
 
 	SpoolMaxBytes         int64 `env:"AQUIFER_SPOOL_MAX_BYTES" envDefault:"4294967296" unit:"bytes" min:"0" doc:"Disk space for responses that can be resumed; 0 keeps none. They also take at most a quarter of the free space. The oldest go first."`
 	SpoolResponseMaxBytes int64 `env:"AQUIFER_SPOOL_RESPONSE_MAX_BYTES" envDefault:"268435456" unit:"bytes" min:"0" doc:"The largest response that can be resumed."`
-	SpoolTTLSeconds       int   `env:"AQUIFER_SPOOL_TTL_SECONDS" envDefault:"1800" unit:"s" min:"0" max:"31536000" doc:"How long a response that exceeds AQUIFER_RESULT_MAX_BYTES can be read after its end."`
+	SpoolTTLSeconds       int   `env:"AQUIFER_SPOOL_TTL_SECONDS" envDefault:"1800" unit:"s" min:"0" max:"31536000" doc:"How long a response that exceeds 64 KiB, or AQUIFER_RESULT_MAX_BYTES if set, can be resumed after its end."`
 
 	StreamDeliveryWaitMS int `env:"AQUIFER_STREAM_DELIVERY_WAIT_MS" envDefault:"2000" unit:"ms" min:"0" max:"60000" doc:"How long a finished job waits for an open event stream to receive its result before the webhook is queued."`
 	StreamMaxSeconds     int `env:"AQUIFER_STREAM_MAX_SECONDS" envDefault:"3600" unit:"s" min:"1" max:"86400" doc:"How long an event stream stays open at most. The client then resumes with Last-Event-ID."`
@@ -121,6 +121,8 @@ type Config struct {
 	membershipTimeoutSet, claimTimeoutSet bool `env:"-"`
 	// completedTTLSet and failedTTLSet do the same for CompletedTTLSeconds and FailedTTLSeconds.
 	completedTTLSet, failedTTLSet bool `env:"-"`
+	// resultMaxSet and remoteResultMaxSet do so for the two ResultMaxBytes.
+	resultMaxSet, remoteResultMaxSet bool `env:"-"`
 	// storeRetrySet does the same for WebSocket.StoreRetrySeconds.
 	storeRetrySet bool `env:"-"`
 	// connectRateSet does the same for WebSocket.ConnectRPS.

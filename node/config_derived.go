@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
 	"slices"
 	"strings"
@@ -134,6 +135,34 @@ func (c *Config) crossSiteGuard() crosssite.Guard {
 		}
 	}
 	return crosssite.Guard{Origins: c.Browsers.AllowedOrigins, Hosts: hosts, TokenRequired: c.Auth.enabled()}
+}
+
+// resultStartBytes is how much of a large response is stored with its job's state.
+const resultStartBytes = 64 << 10
+
+func (c *Config) hasResultMax() bool {
+	const defaultBytes = 16 << 20
+	return c.resultMaxSet || c.ResultMaxBytes != defaultBytes
+}
+
+func (c *Config) hasRemoteResultMax() bool {
+	return c.remoteResultMaxSet || c.Remote.ResultMaxBytes != resultStartBytes
+}
+
+// resultBytes returns the size up to which a job keeps its whole response, and how much any other result keeps.
+func (c *Config) resultBytes() (whole, other int64) {
+	if c.hasResultMax() {
+		return c.ResultMaxBytes, c.ResultMaxBytes
+	}
+	return c.MaxResponseBytes, resultStartBytes
+}
+
+// keyedResultBytes returns how much of a body GET /results returns.
+func (c *Config) keyedResultBytes() int64 {
+	if c.hasRemoteResultMax() {
+		return int64(c.Remote.ResultMaxBytes)
+	}
+	return math.MaxInt64
 }
 
 func (c *Config) hasCompletedTTL() bool {

@@ -183,7 +183,7 @@ type RemoteConfig struct {
 	TTLSeconds         int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TTL_SECONDS" envDefault:"7200" unit:"s" min:"1" max:"31536000" doc:"How long Valkey keeps the key and the result of a finished job. An unfinished job keeps its key."`
 	ResultEnabled      bool   `env:"AQUIFER_REMOTE_RESULT_ENABLED" envDefault:"false" doc:"Stores job results in Valkey, so that any node can serve them at GET /results."`
 	ResultPrefix       string `env:"AQUIFER_REMOTE_RESULT_PREFIX" envDefault:"aqueduct:result:" doc:"Prefix of the result keys in Valkey."`
-	ResultMaxBytes     int    `env:"AQUIFER_REMOTE_RESULT_MAX_BYTES" envDefault:"65536" unit:"bytes" min:"0" max:"16777216" doc:"How much of a response body GET /results returns and Valkey stores; 0 keeps none."`
+	ResultMaxBytes     int    `env:"AQUIFER_REMOTE_RESULT_MAX_BYTES" envDefault:"65536" unit:"bytes" min:"0" max:"16777216" doc:"How much of a response body Valkey stores; 0 keeps none. If set, it also limits what GET /results returns."`
 }
 
 // Timeout returns how long a request waits for Valkey at most.

@@ -155,6 +155,8 @@ const (
 	holdLimitVariable         = "AQUIFER_WS_HOLD_MAX_SESSIONS"
 	storeRetryVariable        = "AQUIFER_WS_STORE_RETRY_SECONDS"
 	connectRateVariable       = "AQUIFER_WS_CONNECT_RPS"
+	resultMaxVariable         = "AQUIFER_RESULT_MAX_BYTES"
+	remoteResultMaxVariable   = "AQUIFER_REMOTE_RESULT_MAX_BYTES"
 	completedTTLVariable      = "AQUIFER_COMPLETED_TTL_SECONDS"
 	failedTTLVariable         = "AQUIFER_FAILED_TTL_SECONDS"
 	egressVariable            = "AQUIFER_EGRESS"
@@ -170,6 +172,8 @@ func (c *Config) complete(vars map[string]string, hostname string) {
 	c.holdLimitSet = vars[holdLimitVariable] != ""
 	c.storeRetrySet = vars[storeRetryVariable] != ""
 	c.connectRateSet = vars[connectRateVariable] != ""
+	c.resultMaxSet = vars[resultMaxVariable] != ""
+	c.remoteResultMaxSet = vars[remoteResultMaxVariable] != ""
 	c.completedTTLSet, c.failedTTLSet = vars[completedTTLVariable] != "", vars[failedTTLVariable] != ""
 	c.egressSet = vars[egressVariable] != ""
 	c.sslCertFile = vars["SSL_CERT_FILE"]
@@ -234,6 +238,8 @@ func (c *Config) Print(w io.Writer) error {
 		holdLimitVariable:         !c.hasHoldLimit(),
 		storeRetryVariable:        c.storeTimeout() == 0,
 		connectRateVariable:       c.connectRate() == 0,
+		resultMaxVariable:         !c.hasResultMax(),
+		remoteResultMaxVariable:   !c.hasRemoteResultMax(),
 		completedTTLVariable:      !c.hasCompletedTTL(),
 		failedTTLVariable:         !c.hasFailedTTL(),
 		egressVariable:            !c.hasEgress(),

@@ -98,7 +98,7 @@ func TestDefaults(t *testing.T) {
 		},
 		AttemptTimeoutSeconds: 120, RetryMaxBackoffSeconds: 300, RetryAfterMaxSeconds: 3600,
 		MaxResponseBytes: 16 << 20, Egress: "any",
-		ResultMaxBytes: 64 << 10, QueuedTTLSeconds: 86400, CompletedTTLSeconds: 1800, FailedTTLSeconds: 7200, UsageDays: 400,
+		ResultMaxBytes: 16 << 20, QueuedTTLSeconds: 86400, CompletedTTLSeconds: 1800, FailedTTLSeconds: 7200, UsageDays: 400,
 		SpoolMaxBytes: 4 << 30, SpoolResponseMaxBytes: 256 << 20, SpoolTTLSeconds: 1800,
 		StreamDeliveryWaitMS: 2000, StreamMaxSeconds: 3600,
 		Registry: RegistryConfig{IntervalSeconds: 15},

@@ -13,10 +13,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/adapterhost"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/openapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
@@ -63,7 +65,10 @@ func (w *apiWiring) build(context.Context) error {
 		Health: w.features.Health, RetryAfter: w.storage.gate.RetryAfter, Live: w.jobs.liveProgress, Delivery: w.storage.recovery.Delivery,
 		Metrics: promhttp.HandlerFor(w.deps.Registry, promhttp.HandlerOpts{}),
 		Rules:   w.cfg.jobRules(), MaxBodyBytes: w.cfg.MaxBodyBytes, Memory: w.storage.gate, StreamLife: w.cfg.StreamMax(),
-		Logger: w.deps.Logger, Registerer: w.deps.Registry,
+		Logger: w.deps.Logger, Registerer: w.deps.Registry, KeyedResultBytes: w.cfg.keyedResultBytes(),
+		ResultBodies: &resultbody.Source{
+			Store: w.storage.local, Files: w.storage.bodies, Memory: dispatch.NewRoom(w.memoryLimit()/payloadMemoryDivisor, nil),
+		},
 	}
 	for _, f := range w.features {
 		if f.Configure != nil {

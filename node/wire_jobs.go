@@ -261,6 +261,7 @@ func (w *jobWiring) newJobRunner() *runner.Jobs {
 	sender := dispatch.New(dispatch.Config{
 		Client: w.transport.egress, MaxResponseBytes: w.cfg.MaxResponseBytes, Files: w.storage.bodies,
 	})
+	wholeBytes, otherBytes := w.cfg.resultBytes()
 	attempts := worker.New(worker.Config{
 		Store: w.records, Record: w.storage.store.Record, Pools: w.pool.registry, Payloads: w.payloads, Clients: w.clients, Isolation: w.models.isolation,
 		Ending: w.completion, Wake: w.wakeScheduler, StoreRest: w.batches.storeRest, ReserveResult: w.batches.reserveResult, NodeID: w.cfg.NodeID,
@@ -269,18 +270,20 @@ func (w *jobWiring) newJobRunner() *runner.Jobs {
 		Confine: w.models.confine, Revoked: w.models.isRevoked, SendLimit: w.transport.sendLimit,
 		Policy: worker.Policy{
 			BackoffMax: w.cfg.RetryMaxBackoff(), RetryAfterMax: w.cfg.RetryAfterMax(),
-			CompletedTTL: w.cfg.CompletedTTL(), FailedTTL: w.cfg.FailedTTL(), ResultMaxBytes: int(w.cfg.ResultMaxBytes),
+			CompletedTTL: w.cfg.CompletedTTL(), FailedTTL: w.cfg.FailedTTL(), ResultMaxBytes: int(otherBytes),
 		},
+		WholeResultBytes: int(wholeBytes), ResultRoom: w.storage.resultRoom,
 	})
 	return &runner.Jobs{Attempts: w.transport.attempts, Memory: w.newMemoryBudget(job.Calls, responseMemoryDivisor), Worker: attempts}
 }
 
 // newRelay returns the part that passes responses to the clients that wait for them.
 func (w *jobWiring) newRelay() *relay.Clients {
+	_, storedBytes := w.cfg.resultBytes()
 	return relay.New(relay.Config{
 		MemoryBytes: w.memoryLimit() / relayMemoryDivisor, ReadAheadBytes: w.cfg.MaxResponseBytes, Registerer: w.deps.Registry,
 		Spool: relay.SpoolConfig{
-			MaxBytes: w.cfg.SpoolMaxBytes, MaxResponseBytes: w.cfg.SpoolResponseMaxBytes, StoredBytes: w.cfg.ResultMaxBytes,
+			MaxBytes: w.cfg.SpoolMaxBytes, MaxResponseBytes: w.cfg.SpoolResponseMaxBytes, StoredBytes: storedBytes,
 			TTL: time.Duration(w.cfg.SpoolTTLSeconds) * time.Second, Dir: w.tempDir(), Logger: w.deps.Logger,
 			FreeBytes: func() (int64, error) { free, _, err := w.diskSpace(); return free, err },
 		},

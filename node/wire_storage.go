@@ -19,6 +19,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/diskstall"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultroom"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/retention"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
@@ -40,8 +41,9 @@ type storageParts struct {
 	recovery     recovery.Policy
 	shared       *idempotency.Shared // nil without a shared idempotency store
 	gate         *admit.Gate
-	bodies       *tempfile.Dir // large responses, events and webhooks on their way
-	writesLag    atomic.Bool   // a write has lasted for about the limit on the sync lag
+	resultRoom   *resultroom.Guard // nil unless the store keeps whole results
+	bodies       *tempfile.Dir     // large responses, events and webhooks on their way
+	writesLag    atomic.Bool       // a write has lasted for about the limit on the sync lag
 }
 
 // full reports whether the node rejects all new work for lack of memory or disk space, or because its disk has stalled.
@@ -55,7 +57,7 @@ func (p *storageParts) ready() error {
 	if p.gate.Stalled() {
 		return fault.New(fault.Unavailable, "the disk has stalled")
 	}
-	if storeFull(p.local) || p.gate.DiskIsFull() {
+	if storeFull(p.local) || p.gate.DiskIsFull() || p.resultRoom.Stopped() {
 		return fault.New(fault.Unavailable, "the disk is full")
 	}
 	return nil
@@ -81,8 +83,7 @@ func (w *storageWiring) build(ctx context.Context) (err error) {
 		return err
 	}
 	w.addBackup()
-	w.gate = w.newGate()
-	w.register(feature{Name: "resource limits", ReadyForJobs: w.ready, Run: w.gate.Run})
+	w.addGate()
 	w.addBodyFiles()
 	if err := w.addReplication(); err != nil {
 		return err
@@ -108,16 +109,25 @@ func (w *storageWiring) addTokenRecord(ctx context.Context) error {
 	return nil
 }
 
-func (w *storageWiring) newGate() *admit.Gate {
-	return admit.New(admit.Config{
+// addGate adds the limits on memory and disk space, and the guard that keeps results within them.
+func (w *storageWiring) addGate() {
+	sampler := admit.NewSampler(admit.Sources{
+		Memory: func() int64 { return admit.NeededMemory() + w.usage().Memory },
+		Usage:  func() (int64, time.Duration) { u := w.usage(); return u.Bytes, u.DiskLag },
+		Space:  w.diskSpace,
+	})
+	w.gate = admit.New(admit.Config{
 		Limits:     admit.Limits{Memory: w.memoryLimit(), DB: w.dbLimit(), SyncLag: w.cfg.MaxSyncLag()},
 		RetryAfter: w.cfg.RetryAfter(), MaxBodyBytes: w.cfg.MaxBodyBytes, Registerer: w.deps.Registry,
-		Sampler: admit.NewSampler(admit.Sources{
-			Memory: func() int64 { return admit.NeededMemory() + w.usage().Memory },
-			Usage:  func() (int64, time.Duration) { u := w.usage(); return u.Bytes, u.DiskLag },
-			Space:  w.diskSpace,
-		}),
+		Sampler: sampler, MakeRoom: func() bool { return w.resultRoom.MakeRoom() },
 	})
+	w.register(feature{Name: "resource limits", ReadyForJobs: w.ready, Run: w.gate.Run})
+	if keeper, ok := w.local.(store.ResultKeeper); ok {
+		w.resultRoom = resultroom.New(resultroom.Config{
+			Store: keeper, Gate: w.gate, Sampler: sampler, Space: w.diskSpace, Logger: w.deps.Logger,
+		})
+		w.register(feature{Name: "room for results", Run: w.resultRoom.Run})
+	}
 }
 
 // addBodyFiles adds the files of large bodies. They count toward the store's limit, which stops only new jobs. Like the

@@ -29,7 +29,7 @@ func (c *watchCommand) Run(p *process, node *client.Client) error {
 	if c.Observe {
 		return follow(p.stdout, node.Observe(ctx, id, fromStart), c.JSON, c.nodeFlags)
 	}
-	j, err := node.Get(ctx, id) // the stream reports any error
+	j, err := node.Peek(ctx, id) // the stream reports any error
 	if err == nil && j.WebhookURL != "" && !j.Status.Ended() {
 		_, _ = fmt.Fprintln(p.stderr, "note: watching this job replaces its webhook; to keep the webhook, stop and add --observe")
 	}

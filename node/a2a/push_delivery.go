@@ -39,7 +39,7 @@ const (
 // in favor of a notification that a restart can lose.
 func (n *notifier) watch(jobID string) {
 	for interval := minPollInterval; ctxtime.Sleep(n.stopping, interval); interval = min(interval*5/4, maxPollInterval) {
-		j, err := n.host.Client.Get(n.stopping, jobID)
+		j, err := agentrpc.Get(n.stopping, n.host.Client, jobID, agentrpc.MaxEventBytes)
 		finished := err == nil && j.Status.Ended()
 		configs, done := n.release(jobID, finished || fault.Is(err, fault.NotFound))
 		if !done {

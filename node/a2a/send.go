@@ -83,7 +83,7 @@ func (a *agent) submit(ctx context.Context, request *sdk.SendMessageRequest) (ta
 	if !receipt.Status.Ended() {
 		return ref, newTask(ref, agentrpc.Outcome{Status: receipt.Status}), nil
 	}
-	j, err := a.host.Client.Get(ctx, ref.jobID)
+	j, err := agentrpc.Get(ctx, a.host.Client, ref.jobID, agentrpc.MaxEventBytes)
 	if err != nil {
 		return ref, nil, rpcError(err)
 	}

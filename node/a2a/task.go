@@ -48,7 +48,7 @@ func parseTaskID(id sdk.TaskID) (_ taskRef, ok bool) {
 func findTask(ctx context.Context, node *client.Client, tenant string, id sdk.TaskID) (taskRef, client.Job, error) {
 	ref, ok := parseTaskID(id)
 	if ok {
-		j, err := node.Get(ctx, ref.jobID)
+		j, err := agentrpc.Get(ctx, node, ref.jobID, agentrpc.MaxEventBytes)
 		if err != nil && !fault.Is(err, fault.NotFound) {
 			return ref, client.Job{}, rpcError(err)
 		}

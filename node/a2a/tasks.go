@@ -105,7 +105,7 @@ func checkListRequest(request *sdk.ListTasksRequest) error {
 // listedTask returns the task of a listed job. A listed job has no result, so an artifact takes another read.
 func (a *agent) listedTask(ctx context.Context, j client.Job, withArtifacts bool) (_ *sdk.Task, err error) {
 	if withArtifacts && j.Status == job.Completed {
-		if j, err = a.host.Client.Get(ctx, j.JobID); err != nil {
+		if j, err = a.host.Client.Peek(ctx, j.JobID); err != nil {
 			return nil, rpcError(err)
 		}
 	}

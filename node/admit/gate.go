@@ -20,6 +20,8 @@ type Config struct {
 	// to RetryAfterMax. 0 means DefaultRetryAfter.
 	RetryAfter   time.Duration
 	MaxBodyBytes int64 // only reported in View, not enforced here
+	// MakeRoom is called before a job is rejected for disk space, and reports whether it may have freed some. It may be nil.
+	MakeRoom func() bool
 	// Collect frees unused memory; nil means debug.FreeOSMemory.
 	Collect    func()
 	Registerer prometheus.Registerer // nil: no metrics
@@ -100,6 +102,9 @@ func (g *Gate) AdmitWeb() error { return g.Refuse(g.CheckMemory()) }
 
 func (g *Gate) admit(limits Limits, bytes int64) error {
 	rejected := g.decide(limits)
+	if rejected != nil && g.madeRoom(rejected.Limit.Reason) {
+		rejected = g.decide(limits)
+	}
 	if rejected == nil {
 		g.config.Sampler.Add(bytes)
 		if g.streak.Load() != 0 {
@@ -108,6 +113,10 @@ func (g *Gate) admit(limits Limits, bytes int64) error {
 		return nil
 	}
 	return g.reject(rejected)
+}
+
+func (g *Gate) madeRoom(reason string) bool {
+	return (reason == DBSize || reason == diskFull) && g.config.MakeRoom != nil && g.config.MakeRoom()
 }
 
 // decide is Decide for work that needs the disk. A stall comes first, because it also stops the readings.

@@ -34,5 +34,5 @@ func (h lookup) cancel(w http.ResponseWriter, r *http.Request) int {
 	case err != nil:
 		return h.forwardJobLookup(w, r, id, err)
 	}
-	return h.writeDetail(r.Context(), w, s, nil)
+	return h.writeDetail(w, r, s, nil)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/batchapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/progress"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
@@ -88,6 +89,9 @@ type Config struct {
 	Delivery delivery.Source
 	// Results looks up results by idempotency key.
 	Results Results
+	// ResultBodies has the large results of Jobs, and may be nil. GET /results returns up to KeyedResultBytes of one.
+	ResultBodies     *resultbody.Source
+	KeyedResultBytes int64
 	// Advertise records a submission by a user and returns the submission rate, in jobs per second, to advertise to that
 	// user. If nil, no rate is advertised.
 	Advertise func(userID string) string

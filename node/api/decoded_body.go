@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -14,13 +15,17 @@ const maxDecodedBody = 1 << 20
 
 // decodedBody returns the text of a compressed result, and whether that is only its start. It returns "" if the result is not
 // compressed or not text. The text ends early if memory has no room for more.
-func (h *handler) decodedBody(r *job.Result, memory *bodymem.Account) (text string, truncated bool) {
+func (h *handler) decodedBody(r *job.Result, whole *resultbody.Body, memory *bodymem.Account) (text string, truncated bool) {
 	codings := contentcoding.Of(map[string][]string{"Content-Encoding": {r.Headers.Get("Content-Encoding")}})
 	if codings == nil {
 		return "", false
 	}
 	defer h.decoding.Window(codings)()
-	decoder, err := contentcoding.NewReader(bytes.NewReader(r.Body), codings)
+	var compressed io.Reader = bytes.NewReader(r.Body)
+	if whole != nil {
+		compressed = whole.Reader()
+	}
+	decoder, err := contentcoding.NewReader(compressed, codings)
 	if err != nil {
 		return "", false
 	}

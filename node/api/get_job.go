@@ -1,16 +1,14 @@
 package api
 
 import (
-	"context"
-	"maps"
 	"net/http"
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/progress"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -111,7 +109,7 @@ func (h lookup) getJob(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.getJobElsewhere(w, r, id, err)
 	}
-	return h.writeDetail(r.Context(), w, s, h.waitingOf(r.Context(), s))
+	return h.writeDetail(w, r, s, h.waitingOf(r.Context(), s))
 }
 
 // getJobElsewhere serves a job that the local store has not returned. The members are asked before Valkey, which may be far away,
@@ -119,14 +117,17 @@ func (h lookup) getJob(w http.ResponseWriter, r *http.Request) int {
 func (h lookup) getJobElsewhere(w http.ResponseWriter, r *http.Request, id job.ID, err error) int {
 	members, ok := h.Cluster.(interface{ AllRespond() bool })
 	membersFirst := ok && h.Orphan != nil && asFault(err).Kind == fault.NotFound && members.AllRespond()
-	got, status := &bufferedResponse{header: make(http.Header)}, 0
+	got, status := &heldResponse{bufferedResponse: bufferedResponse{header: make(http.Header)}, client: w}, 0
 	if membersFirst {
 		status = h.Cluster.ToHolder(got, r, id)
+	}
+	if got.out != nil {
+		return status
 	}
 	complete := jsontext.Value(got.Bytes()).IsValid(jsontext.AllowInvalidUTF8(true))
 	if status != http.StatusOK || !complete {
 		if s, ok := h.orphan(r, id); ok {
-			return h.writeDetail(r.Context(), w, s, nil)
+			return h.writeDetail(w, r, s, nil)
 		}
 	}
 	switch {
@@ -135,23 +136,22 @@ func (h lookup) getJobElsewhere(w http.ResponseWriter, r *http.Request, id job.I
 	case !complete:
 		return h.forwardJobLookup(w, r, id, err)
 	}
-	maps.Copy(w.Header(), got.header)
-	w.WriteHeader(status)
-	_ = httpcopy.NewWriter(w, writeTimeout).Send(got.Bytes()) // a disconnected client cannot be sent an error
+	_ = got.passOn(status) // a disconnected client cannot be sent an error
 	return status
 }
 
 // writeDetail responds with a job.
-func (h *handler) writeDetail(ctx context.Context, w http.ResponseWriter, s job.Snapshot, wait *waiting) int {
-	memory := bodymem.Account{Budget: h.Memory}
-	defer memory.Close()
-	s, shown := h.progressOf(ctx, s)
+func (h *handler) writeDetail(w http.ResponseWriter, r *http.Request, s job.Snapshot, wait *waiting) int {
+	s, shown := h.progressOf(r.Context(), s)
 	v := h.detailOf(s)
 	v.Waiting, v.Progress = wait, shown
-	if s.State.Phase().Ended() {
-		v.Result = h.resultOf(s.State, &memory)
+	if !s.State.Phase().Ended() {
+		return writeJSON(w, http.StatusOK, v)
 	}
-	return writeJSON(w, http.StatusOK, v)
+	return h.writeWithResult(w, r, s, func(result *resultView) any {
+		v.Result = result
+		return v
+	})
 }
 
 func (h *handler) summaryOf(s job.Snapshot) summary {
@@ -219,7 +219,7 @@ func (h *handler) detailOf(s job.Snapshot) detail {
 }
 
 // resultOf returns the JSON form of a finished job's result. Its fields are empty if there was no response.
-func (h *handler) resultOf(s job.State, memory *bodymem.Account) *resultView {
+func (h *handler) resultOf(s job.State, body *resultbody.Body, memory *bodymem.Account) *resultView {
 	shown := s.Result.Show(nil)
 	v := &resultView{
 		ResponseStatus: s.ResponseStatus(), Body: shown.Body, BodyEncoding: shown.BodyEncoding, BodyTruncated: shown.BodyTruncated,
@@ -227,7 +227,7 @@ func (h *handler) resultOf(s job.State, memory *bodymem.Account) *resultView {
 	}
 	if s.Result != nil {
 		v.ContentType = s.Result.ContentType
-		v.DecodedBody, v.DecodedTruncated = h.decodedBody(s.Result, memory)
+		v.DecodedBody, v.DecodedTruncated = h.decodedBody(s.Result, body, memory)
 	}
 	return v
 }

@@ -222,10 +222,10 @@ func (c conditions) matchesReceiver(j *job.Job) bool {
 	return c.receiver == "" || j.HasWebhook() && (c.receiver == anyReceiver || c.receiver == j.WebhookLane().Host())
 }
 
-// mayRedrive reports whether a redrive by filter may rerun a job. A cancelled job qualifies only if the filter names its reason.
-// The jobs of a batch never do, because the batch would not get the new result.
+// mayRedrive reports whether a redrive by filter may rerun a job. A cancelled job qualifies only if the filter names its reason,
+// and so does one that has run but lost its result. The jobs of a batch never do, because the batch would not get the new result.
 func (c conditions) mayRedrive(s job.Snapshot) bool {
 	st, inBatch := s.State, s.Job.Request.BatchLine != nil || s.Job.IsRecord()
 	return st.Phase().Ended() && st.RedrivenAs.IsZero() && !s.Job.Voided(st) && s.Job.Request.Withheld == nil && !inBatch &&
-		(c.reason != "" || !st.Cancelled())
+		(c.reason != "" || !st.Cancelled()) && (st.Reason != job.ReasonResultLost || c.reason == job.ReasonResultLost)
 }

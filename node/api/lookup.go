@@ -78,10 +78,8 @@ func (h lookup) lookupFailed(w http.ResponseWriter, r *http.Request, err error) 
 		if moving && !h.last {
 			return notFoundYet
 		}
-		moved, absent := h.movedResult(r)
-		if moved != nil {
-			w.Header().Set("Content-Type", "application/json")
-			_, _ = w.Write(moved) // a disconnected client cannot be sent an error
+		moved, absent := h.movedResult(w, r)
+		if moved {
 			return http.StatusOK
 		}
 		if absent = append(h.absentWithResults(r), absent...); len(absent) > 0 {

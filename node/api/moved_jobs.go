@@ -87,20 +87,21 @@ func (h *handler) selectMovedTo(ctx context.Context, moves moveTracker, region s
 	return found
 }
 
-// movedResult returns the response to GET /results for a job that has left this region, or else the regions that it could not ask.
-func (h *handler) movedResult(r *http.Request) (result []byte, absent []string) {
+// movedResult responds to GET /results for a job that has left this region, or else returns the regions that it could not ask.
+func (h *handler) movedResult(w http.ResponseWriter, r *http.Request) (found bool, absent []string) {
 	moves, ok := h.Failover.(moveTracker)
 	if _, fromPeer := cluster.HopOf(r); !ok || fromPeer || r.PathValue("id") != "" {
-		return nil, nil
+		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), peerListTimeout)
 	defer cancel()
 	regions, _ := moves.Receivers(followResults)
 	for _, region := range regions {
-		id, result, err := h.resultIn(ctx, region, r.URL.RawQuery)
+		id, result, err := h.resultIn(ctx, region, onlyStart+"&"+r.URL.RawQuery)
 		if ours, theirs := moves.Tags(region); !id.IsZero() && ours[id.NodeTag()] {
 			if !theirs[id.NodeTag()] {
-				return result, nil
+				h.relayResult(w, r, region, result)
+				return true, nil
 			}
 			err = errSameNodeID
 		}
@@ -108,7 +109,26 @@ func (h *handler) movedResult(r *http.Request) (result []byte, absent []string) 
 			absent = append(absent, "region "+region)
 		}
 	}
-	return nil, absent
+	return false, absent
+}
+
+// relayResult responds with a region's result. start is its response to a request for the start of the body.
+func (h *handler) relayResult(w http.ResponseWriter, r *http.Request, region string, start []byte) {
+	w.Header().Set("Content-Type", "application/json")
+	var head resultHead
+	relayed := false
+	if json.Unmarshal(start, &head) == nil && head.BodyTruncated {
+		// After an error, either the start serves or Copy has aborted the response.
+		_ = h.otherRegions().Get(r.Context(), region, "/results?"+r.URL.RawQuery, func(status int, body io.Reader) error {
+			if relayed = status == http.StatusOK; !relayed {
+				return nil
+			}
+			return newWriter(w, r).Copy(&http.Response{StatusCode: status, ContentLength: -1, Body: io.NopCloser(body)})
+		})
+	}
+	if !relayed {
+		_, _ = w.Write(start) // a disconnected client cannot be sent an error
+	}
 }
 
 // resultIn returns another region's result for a query, and the ID of its job. The ID is zero if there is none.

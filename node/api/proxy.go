@@ -13,7 +13,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/proxy"
 	"github.com/aquifer-fleet/aquifer/node/socket"
@@ -134,10 +133,11 @@ func (h *handler) proxyDuplicate(w http.ResponseWriter, r *http.Request, got int
 	case changed != nil && changed.Scope != job.ScopeShared && !routing.SameCaller(&s.Job.Request, changed): // a shared key is for all callers
 		return h.fail(w, r, routing.ErrOtherCaller)
 	case s.State.Phase().Ended():
-		memory := bodymem.Account{Budget: h.Memory}
-		defer memory.Close()
-		body.Status, body.Result = s.State.Phase(), h.resultOf(s.State, &memory)
-		return writeJSON(w, http.StatusOK, body)
+		body.Status = s.State.Phase()
+		return h.writeWithResult(w, r, s, func(result *resultView) any {
+			body.Result = result
+			return body
+		})
 	}
 	js := jobStream{handler: h, live: live, source: events.Follow(live, s, ""), tracker: newQueueTracker(s)}
 	return js.serve(w, r)
@@ -153,7 +153,7 @@ func (h *handler) proxyFallback(w http.ResponseWriter, r *http.Request, got prox
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	js := jobStream{handler: h, live: got.Live, source: events.Follow(got.Live, s, ""), tracker: newQueueTracker(s)}
+	js := jobStream{handler: h, live: got.Live, source: events.Follow(got.Live, s, ""), tracker: newQueueTracker(s), stored: s}
 	js.replayed = s.State.Result != nil && s.State.Result.Truncated // otherwise the stored result is complete
 	if got.Reason != "" {
 		h.Logger.LogAttrs(r.Context(), slog.LevelDebug, "proxy request queued", slog.String("job_id", got.ID.String()),

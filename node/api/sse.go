@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/events"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
 	"github.com/aquifer-fleet/aquifer/node/socket"
 )
 
@@ -62,12 +63,28 @@ func (s *sse) event(e events.Event) error { return s.frame(e, "") }
 // closing sends the last event of a stream that ends before its job.
 func (s *sse) closing(e events.Event) error { return s.frame(e, "retry: "+reconnectAfter+"\n") }
 
-func (s *sse) frame(e events.Event, extra string) error {
+// streamed sends an event whose data has the placeholder of body.
+func (s *sse) streamed(e events.Event, body *resultbody.Body) error {
+	data, err := e.JSON()
+	if err == nil {
+		err = body.Write(append(frameHead(e, ""), data...), s.Write)
+	}
+	if err != nil {
+		return err
+	}
+	return s.send([]byte("\n\n"))
+}
+
+// frameHead returns what precedes an event's data.
+func frameHead(e events.Event, extra string) []byte {
 	head := make([]byte, 0, 128)
 	head = strconv.AppendInt(append(head, "id: "...), int64(e.Seq), 10)
 	head = append(append(append(head, "\nevent: "...), e.Name...), '\n')
-	head = append(append(head, extra...), "data: "...)
-	if err := s.Write(head); err != nil {
+	return append(append(head, extra...), "data: "...)
+}
+
+func (s *sse) frame(e events.Event, extra string) error {
+	if err := s.Write(frameHead(e, extra)); err != nil {
 		return err
 	}
 	for piece, err := range e.Pieces() {

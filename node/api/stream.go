@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"math"
 	"net/http"
 	"strconv"
 	"time"
@@ -58,7 +59,7 @@ func (h lookup) stream(w http.ResponseWriter, r *http.Request) int {
 	}
 	js := jobStream{
 		handler: h.handler, live: live, source: events.Follow(live, h.Delivery.Of(s.Job).Apply(s), lastID), tracker: newQueueTracker(s),
-		replayed: s.State.Phase().Ended(), observe: observe,
+		replayed: s.State.Phase().Ended(), observe: observe, stored: s,
 	}
 	return js.serve(w, r)
 }
@@ -80,6 +81,7 @@ type jobStream struct {
 	live    *events.Subscription
 	source  *events.Stream
 	tracker queueTracker
+	stored  job.Snapshot // the job when the stream began, or zero
 	// replayed is set if the job finished before the stream began. The client then gets the stored result, which may be
 	// truncated, so the stream does not confirm delivery.
 	replayed bool
@@ -94,6 +96,9 @@ func (js *jobStream) serve(w http.ResponseWriter, r *http.Request) int {
 	js.handler.metrics.streams.Inc()
 	defer js.handler.metrics.streams.Dec()
 	js.out = newSSE(w, r)
+	if !js.stored.State.Result.KeptWhole() {
+		js.stored = job.Snapshot{} // a stream may last an hour, and must not hold the request
+	}
 	js.run(r.Context())
 	return http.StatusOK
 }
@@ -156,9 +161,22 @@ func (js *jobStream) finish(ctx context.Context, e events.Event) {
 		defer encoded.Retain().Release()
 		js.live.Close() // the webhook waits for the job's subscribers
 	}
-	if js.out.event(e) == nil && !js.replayed && !js.observe && waitAcked(ctx, js.out.conn) {
+	if js.sendResult(ctx, e) == nil && !js.replayed && !js.observe && waitAcked(ctx, js.out.conn) {
 		js.live.Confirm()
 	}
+}
+
+// sendResult sends the terminal event, with the whole stored result if the job had ended before the stream began.
+func (js *jobStream) sendResult(ctx context.Context, e events.Event) error {
+	s, body, err := js.handler.ResultBodies.Open(ctx, js.stored, math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	if body == nil {
+		return js.out.event(e)
+	}
+	defer body.Close()
+	return js.out.streamed(events.Terminal(s, nil), body)
 }
 
 // position sends the job's queue position if the job is waiting in its queue. If the lookup fails, the next interval tries

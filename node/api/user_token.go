@@ -99,7 +99,7 @@ func (h *handler) userOfJob(w http.ResponseWriter, r *http.Request) (user string
 		return s.Job.Request.UserID, 0
 	}
 	get, found := r.Clone(r.Context()), &bufferedResponse{header: make(http.Header)}
-	get.Method, get.URL.Path, get.URL.RawPath, get.URL.RawQuery = http.MethodGet, "/jobs/"+id.String(), "", ""
+	get.Method, get.URL.Path, get.URL.RawPath, get.URL.RawQuery = http.MethodGet, "/jobs/"+id.String(), "", onlyStart
 	get.Header = make(http.Header)
 	status = h.withSecondLookup(lookup.getJob)(found, get)
 	var body struct {

@@ -170,3 +170,8 @@ func pathOf(id string) string { return "/jobs/" + url.PathEscape(id) }
 func (c *Client) Get(ctx context.Context, id string) (Job, error) {
 	return fetch[Job](ctx, c, request{method: http.MethodGet, path: pathOf(id)})
 }
+
+// Peek is like Get, but returns only the first 64 KiB of a large result.
+func (c *Client) Peek(ctx context.Context, id string) (Job, error) {
+	return fetch[Job](ctx, c, request{method: http.MethodGet, path: pathOf(id), query: url.Values{"result": {"start"}}})
+}

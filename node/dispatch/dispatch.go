@@ -213,6 +213,7 @@ func (d *Dispatcher) read(resp *http.Response, c *Call, body *bodyReader, o *Out
 	default:
 		o.Body, err = body.readAll(resp, d.limit)
 		o.Truncated = err == nil && body.truncated
+		o.NoRoom = o.Truncated && (d.limit < 0 || body.size() <= d.limit)
 	}
 	o.Trailer = resp.Trailer
 	return err

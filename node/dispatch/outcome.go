@@ -24,6 +24,7 @@ type Outcome struct {
 	// Body is the part of the response body that was read. It is nil if Class is set.
 	Body      []byte
 	Truncated bool // the response body was longer than Body
+	NoRoom    bool // Truncated is set because the node had neither disk space nor memory
 	Trailer   http.Header
 	// Socket is the target's connection after a WebSocket handshake, which only a Call.Sink can ask for. The caller must close it.
 	Socket io.ReadWriteCloser

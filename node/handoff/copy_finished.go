@@ -63,10 +63,21 @@ func (c *copier) run(ctx context.Context) error {
 		batch, bytes = nil, 0
 		senders.Go(func() error { return c.place(ctx, full) })
 	}
+	began := time.Now()
 	for h, err := range c.giver.Finished(ctx) {
+		if end, limited := ctx.Deadline(); err == nil && (!limited || time.Since(began) < time.Until(end)) {
+			h = c.withWholeResult(ctx, h) // the second half of the time is for the idempotency keys
+		}
+		isLarge := len(h.Payload) > c.giver.BatchBytes
+		if err == nil && isLarge {
+			err = c.place(ctx, []store.Handed{h}) // one at a time, to bound the memory of both nodes
+		}
 		if err != nil {
 			senders.Go(func() error { return err })
 			break
+		}
+		if isLarge {
+			continue
 		}
 		if len(batch) >= c.giver.BatchJobs || len(batch) > 0 && bytes+encodedSize(h) > c.giver.BatchBytes {
 			flush()
@@ -75,6 +86,17 @@ func (c *copier) run(ctx context.Context) error {
 	}
 	flush()
 	return senders.Wait()
+}
+
+// withWholeResult adds the payload that the store keeps for readers. If that is unreadable, the copy has the result's start.
+func (c *copier) withWholeResult(ctx context.Context, h store.Handed) store.Handed {
+	if c.giver.Payload == nil || h.Payload != nil || !h.State.Result.KeptWhole() {
+		return h
+	}
+	if payload, err := c.giver.Payload(ctx, h.Job.ID); err == nil && int64(len(payload)) == h.State.Result.Length {
+		h.Payload = payload
+	}
+	return h
 }
 
 // place sends each job to its recipient, and to the next one in rank if that fails.

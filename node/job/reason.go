@@ -9,6 +9,9 @@ const ReasonCancelled = string(Cancelled)
 // Cancelled reports whether the job ended because a client cancelled it.
 func (s State) Cancelled() bool { return s.Reason == ReasonCancelled }
 
+// ReasonResultLost is the failure reason of a job that has run, but whose response the node had no room for.
+const ReasonResultLost = "result_lost"
+
 // ReasonRetryWindow starts the reason of a job whose next attempt would have been after its deadline.
 const ReasonRetryWindow = "retry_window_exhausted"
 

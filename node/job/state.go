@@ -34,9 +34,17 @@ type Result struct {
 	Length int64 `cbor:"6,keyasint,omitempty"`
 	// Headers are the response's headers.
 	Headers ResponseHeaders `cbor:"7,keyasint,omitempty"`
-	// Rest names the records that hold what follows Body, if the job is a line of a batch.
+	// Rest names the records that hold what follows Body, if the job is a line of a batch. For other jobs it is empty or
+	// RestInPayload.
 	Rest string `cbor:"8,keyasint,omitempty"`
 }
+
+// RestInPayload is the Rest of a result whose whole body stays in the job's payload until the job expires. It is not a
+// field of its own, because v0.12.0 rejects a handoff with an unknown field.
+const RestInPayload = "payload"
+
+// KeptWhole reports whether the whole body was stored for readers. It may have been cut since. r may be nil.
+func (r *Result) KeptWhole() bool { return r != nil && r.Rest == RestInPayload }
 
 // State is the mutable part of a job. The zero State is that of a newly accepted job.
 //

@@ -83,7 +83,7 @@ func (s *server) job(ctx context.Context, id string) (jobView, error) {
 	if id == "" {
 		return jobView{}, errNoJobID
 	}
-	j, err := s.node.Get(ctx, id)
+	j, err := agentrpc.Get(ctx, s.node, id, maxResultBytes(ctx))
 	return jobView{ID: j.JobID, Job: j}, err
 }
 

@@ -50,9 +50,8 @@ func (s *server) wait(ctx context.Context, request *sdk.CallToolRequest) (waitRe
 	waitCtx, cancel := context.WithTimeout(ctx, time.Duration(seconds*float64(time.Second)))
 	defer cancel()
 	defer context.AfterFunc(s.stopping, cancel)()
-	maxBytes := agentrpc.MaxEventBytes
+	maxBytes := maxResultBytes(ctx)
 	if httpCtx, ok := ctx.Value(requestKey{}).(context.Context); ok {
-		maxBytes = maxHTTPEventBytes
 		// A wait that outlived its client would take the result from the job's webhook.
 		defer context.AfterFunc(httpCtx, cancel)()
 	}
@@ -63,11 +62,19 @@ func (s *server) wait(ctx context.Context, request *sdk.CallToolRequest) (waitRe
 	case s.stopping.Err() != nil:
 		return waitResult{}, fault.New(fault.Draining, "the server is shutting down; the job is stored, so wait for it again later")
 	case errors.Is(waitCtx.Err(), context.DeadlineExceeded):
-		j, err := s.node.Get(ctx, args.JobID)
+		j, err := agentrpc.Get(ctx, s.node, args.JobID, maxResultBytes(ctx))
 		return waitResult{Outcome: agentrpc.OutcomeOf(j), TimedOut: !j.Status.Ended()}, err
 	default:
 		return waitResult{}, err
 	}
+}
+
+// maxResultBytes returns the size up to which the client of a call can take a whole result.
+func maxResultBytes(ctx context.Context) int {
+	if ctx.Value(requestKey{}) != nil {
+		return maxHTTPEventBytes
+	}
+	return agentrpc.MaxEventBytes
 }
 
 // progressReporter returns a function that reports a job's events to a client that has asked for progress notifications.

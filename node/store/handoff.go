@@ -54,7 +54,8 @@ type Handed struct {
 	Job     *job.Job    `cbor:"1,keyasint"`
 	State   job.State   `cbor:"2,keyasint"`
 	Webhook job.Webhook `cbor:"3,keyasint"`
-	// Payload is the full response body for the pending webhook delivery if State.Result is truncated, and nil otherwise.
+	// Payload is the full response body for the pending webhook delivery if State.Result is truncated, or of a result
+	// that is kept whole. Otherwise it is nil.
 	Payload []byte `cbor:"4,keyasint,omitempty"`
 }
 

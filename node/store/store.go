@@ -180,7 +180,7 @@ type Transitions interface {
 	// Finish ends the job, removes it from its queue or the retry schedule, and queues its webhook delivery, all atomically. It
 	// returns the delivery's queue entry. f.Payload is the full response body if f.Next.Result is truncated, and nil otherwise.
 	// The job is kept until f.Next.ExpiresAt. For a job without a webhook, Finish stores no delivery and no payload, and returns
-	// the zero Entry.
+	// the zero Entry. A ResultKeeper keeps more payloads than Finish and Settle say.
 	Finish(ctx context.Context, f Finish) (job.Entry, error)
 	// Record rewrites the state of a job without moving the job. It closes the open attempt if next.Attempts contains that
 	// attempt. Callers use it for late responses and for attempts that a crash interrupted.

@@ -86,6 +86,8 @@ func (w *Worker) record(ctx context.Context, run *jobRun, state sink.State, answ
 	if reason := run.reason(); reason != "" {
 		d = w.Policy.cancelled(d, *out, reason)
 	}
+	reserved := w.keepResult(run, &d)
+	defer w.ResultRoom.Release(reserved)
 	w.metrics.attempt(d)
 	series := w.Ending.Metrics.Target(t.Entry.Lane.Target)
 	if d.attempt.Error == job.Cancelled && s.Job.Relayed() {

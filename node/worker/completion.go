@@ -76,7 +76,7 @@ type EndingConfig struct {
 }
 
 // Ending handles job completion. It stores the result and the pending webhook delivery in one write, and then notifies the
-// job's streams. It enqueues the delivery unless a stream confirms the result. No target slot is held meanwhile. An Ending is
+// job's streams. It enqueues the delivery unless a stream confirms the result. That wait holds no target slot. An Ending is
 // safe for concurrent use.
 type Ending struct {
 	EndingConfig
@@ -173,7 +173,11 @@ func (e *Ending) End(ctx context.Context, f Final) error {
 
 // endWithoutWebhook needs no confirmation from a stream, because there is no delivery that a confirmation could save.
 func (e *Ending) endWithoutWebhook(ctx context.Context, f Final, next job.State) error {
-	if _, err := e.finish(ctx, store.Finish{Job: f.Job, Next: next}); err != nil {
+	record := store.Finish{Job: f.Job, Next: next}
+	if next.Result.KeptWhole() {
+		record.Payload = f.Payload
+	}
+	if _, err := e.finish(ctx, record); err != nil {
 		return err
 	}
 	s := job.Snapshot{Job: f.Job, State: next}

@@ -41,12 +41,13 @@ type runState struct {
 	open        job.Attempt // the start of the latest request; written under runningJobs.mu, for OpenAttempt
 
 	// The latest request and what came of it.
-	call    dispatch.Call
-	outcome dispatch.Outcome
-	signal  pace.Signal
-	usage   pace.Usage
-	request calls.Request
-	stalled bool // the pool has ended the request, because its member had stalled
+	call     dispatch.Call
+	outcome  dispatch.Outcome
+	signal   pace.Signal
+	feedback *pace.Signal // for the target, until the slot is released
+	usage    pace.Usage
+	request  calls.Request
+	stalled  bool // the pool has ended the request, because its member had stalled
 
 	uncharged bool // the attempt has found no server, and uses no retry
 	held      bool // the job waits for its target, so the queue applies its backoff

@@ -179,10 +179,10 @@ func TestLongAttemptIsNeverSentTwice(t *testing.T) {
 	})
 }
 
-// The slot is freed as soon as the target responds, however long recording the result takes. No request is sent before its
-// start is recorded.
+// A final response holds its slot until it is recorded, because a crash would repeat its request. A failure frees the slot at
+// once. No request is sent before its start is recorded.
 func TestSlotsWhileTheStoreFails(t *testing.T) {
-	for method, want := range map[string]struct{ calls, inFlight int }{"Finish": {3, 0}, "Retry": {3, 0}, "Begin": {0, 1}} {
+	for method, want := range map[string]struct{ calls, inFlight int }{"Finish": {1, 1}, "Retry": {3, 0}, "Begin": {0, 1}} {
 		t.Run(method, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				r := newFixture(t, options{settings: pace.Settings{RPS: 1000, MaxConcurrent: 1}})

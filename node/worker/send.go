@@ -16,7 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
-// send makes an attempt and releases its slot. It returns how much of the response the client has received.
+// send makes an attempt. It returns how much of the response the client has received.
 func (w *Worker) send(run *jobRun) sink.State {
 	w.buildCall(run)
 	if c := &run.call; run.sink != nil {
@@ -39,7 +39,10 @@ func (w *Worker) send(run *jobRun) sink.State {
 	} else if run.lacksRequired2xx() {
 		w.failUnaccepted(run)
 	}
-	run.turn.Release(*feedback)
+	run.feedback = feedback
+	if !run.holdsSlotUntilRecorded() {
+		run.releaseSlot()
+	}
 	crashpoint.Reach(crashpoint.Answered)
 	return state
 }

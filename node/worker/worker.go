@@ -4,8 +4,8 @@
 // This package is the node's own machinery. node/README.md lists the packages to import.
 //
 // Each step is recorded before the next externally visible one, so the next process can recover the job after a crash at any
-// point. A worker holds its target's slot while it records the start and while the request is in flight, but not while it
-// records the outcome. A node whose store fails therefore stops sending once every slot is waiting to record a start.
+// point. A worker holds its target's slot while it records the start, sends the request and records a final response, so a
+// crash repeats at most one request for each slot. A node whose store fails stops sending once every slot waits for it.
 package worker
 
 import (
@@ -20,6 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultroom"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/sendlimit"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -83,6 +84,10 @@ type Config struct {
 	// ReserveResult is called before a batch's line is sent. If it reports false, it has suspended the job, because the result could
 	// not be kept. Otherwise release is called once the outcome is recorded. ReserveResult may be nil.
 	ReserveResult func(ctx context.Context, j *job.Job) (release func(), ok bool)
+	// WholeResultBytes is the size up to which a queued job keeps its whole response, whatever the Policy says. That needs a
+	// ResultRoom, which is nil unless the store is a store.ResultKeeper.
+	WholeResultBytes int
+	ResultRoom       *resultroom.Guard
 	// Wake is called with the time of each retry or deadline that the scheduler must handle.
 	Wake   func(at time.Time)
 	Logger *slog.Logger
@@ -153,7 +158,7 @@ func (w *Worker) process(ctx context.Context, run *jobRun, answer *Answer) queue
 	if run.mode == nil {
 		return w.discardTentative(ctx, run)
 	}
-	if w.awaitsTarget(run) {
+	if w.awaitsTarget(run) || w.awaitsRoom(run) {
 		return w.returnPermit(ctx, run)
 	}
 	if run.Job.Request.BatchLine != nil && w.ReserveResult != nil {
@@ -205,6 +210,7 @@ func (w *Worker) beginAndSend(ctx context.Context, run *jobRun, answer *Answer) 
 	}
 	defer func() { run.mode.report(run, *answer) }() // also after a panic
 	w.announce(ctx, run)
+	defer run.releaseSlot() // also after a panic
 	return w.record(ctx, run, w.send(run), answer)
 }
 

@@ -77,6 +77,8 @@ func openPebble(o Options, v *volume, logs *purge.LogFS) (db *pebble.DB, err err
 			DataCorruption:  func(info pebble.DataCorruptionInfo) { logger.Errorf("corruption: %v", info) },
 		},
 	}
+	// A compaction needs free space for about ten tables, so they are smaller on a small volume. 2 MiB is Pebble's default.
+	opts.TargetFileSizes[0] = int64(opts.MemTableSize / 4)
 	opts.Experimental.CompactionScheduler = v.compactions
 	for i := range opts.Levels {
 		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(10)

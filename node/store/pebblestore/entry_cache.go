@@ -15,11 +15,12 @@ type entryCache struct {
 	slots [4096]cachedEntry
 }
 
-// cachedEntry is a cached queue entry. expiresAt and payload are set only for webhook deliveries.
+// cachedEntry is a cached queue entry. expiresAt, payload and kept are set only for webhook deliveries.
 type cachedEntry struct {
 	entry     job.Entry
 	expiresAt int64 // the job's expiry time, in Unix ms
 	payload   bool  // the full response body is stored under its own key
+	kept      bool  // that body is kept for readers
 }
 
 // pair returns the two slots that may hold an ID. It selects them by the ID's random bits.

@@ -73,7 +73,7 @@ func (s *Store) readHanded(ctx context.Context, id job.ID) (store.Handed, error)
 		return store.Handed{}, err
 	}
 	var whole []byte
-	if now.State.Phase().Ended() {
+	if now.Webhook.State == job.WebhookPending || now.Webhook.State.Owable() {
 		whole, err = s.readPayload(id)
 	}
 	return store.NewHanded(now, whole), ignoreNotFound(err)

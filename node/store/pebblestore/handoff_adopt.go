@@ -216,6 +216,7 @@ func (s *Store) adoptDelivery(c *change, h store.Handed) error {
 	}
 	if h.Payload != nil {
 		c.setPayload(id, h.Payload)
+		c.indexKept(id, h.State.Result.KeptWhole(), h.Webhook.State)
 	}
 	return err
 }

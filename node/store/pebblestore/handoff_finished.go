@@ -16,7 +16,7 @@ const finishedPage = 512
 
 // Finished iterates over copies of the jobs that have ended, have no pending webhook and have not expired. Jobs with an idempotency
 // key come before the others, because their copies prevent repeats. In each group, the jobs that expire last come first. A copy has
-// the same Moves as its original, because the original stays.
+// the same Moves as its original, because the original stays. It has a payload only if its webhook can be redelivered.
 func (s *Store) Finished(ctx context.Context) iter.Seq2[store.Handed, error] {
 	return func(yield func(store.Handed, error) bool) {
 		holders, err := s.keyHolders(ctx)
@@ -176,7 +176,7 @@ func (s *Store) wantsCopy(j *job.Job) (bool, error) {
 func (s *Store) importJob(c *change, h store.Handed) error {
 	var buf [64]byte
 	id := h.Job.ID
-	keepsPayload := h.Payload != nil && h.Webhook.State.Owable()
+	keepsPayload := h.Payload != nil && (h.Webhook.State.Owable() || h.State.Result.KeptWhole())
 	if _, offered := s.offers.get(id); offered {
 		c.singleDelete(appendID(buf[:0], kindOffer, id))
 		c.remove(appendID(buf[:0], kindWebhook, id))
@@ -188,6 +188,7 @@ func (s *Store) importJob(c *change, h store.Handed) error {
 	c.set(appendUser(buf[:0], h.Job.Request.UserID, id), nil)
 	if keepsPayload {
 		c.setPayload(id, h.Payload)
+		c.indexKept(id, h.State.Result.KeptWhole(), h.Webhook.State)
 	}
 	return errors.Join(
 		s.setRecord(c, appendID(buf[:0], kindJob, id), h.Job, 0),

@@ -72,6 +72,7 @@ func (s *Store) deleteJobs(ctx context.Context, entries []expiryEntry) (int, err
 		return 0, s.abort(c, err)
 	}
 	_, err = s.commit(ctx, c)
+	s.reclaimer.compacted.Store(false)
 	chans.Notify(s.reclaimer.wake)
 	return len(list), err
 }
@@ -91,6 +92,9 @@ func (s *Store) prepareRemovals(ctx context.Context, held batchLocks, entries []
 	}
 	slices.SortFunc(list, func(a, b *removal) int { return bytes.Compare(a.id[:], b.id[:]) })
 	if list, err = s.filterReadable(ctx, list, s.readRequest); err != nil {
+		return nil, err
+	}
+	if err := s.findKept(ctx, list); err != nil {
 		return nil, err
 	}
 	for _, r := range list {

@@ -23,6 +23,7 @@ const (
 	kindOrdered  byte = 'n' // hash of user and order key, job.Job.OrderSeq, id -> execute_after
 	kindOverride byte = 'o' // host -> override
 	kindPayload  byte = 'p' // id -> full response body of up to partBytes
+	kindKept     byte = 'R' // id -> nothing, or 1 once a webhook has delivered it; the payload is kept for readers
 	kindParts    byte = 'P' // id -> length of a larger one; id, offset -> one of its parts
 	kindState    byte = 's' // id -> state; absent until an attempt has ended
 	kindDeadline byte = 't' // ms, id -> nothing

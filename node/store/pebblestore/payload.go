@@ -2,6 +2,7 @@ package pebblestore
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 
@@ -68,15 +69,40 @@ func (s *Store) readPayload(id job.ID) (body []byte, err error) {
 	return body, nil
 }
 
+// ReadPayload implements store.PayloadReader.
+func (s *Store) ReadPayload(ctx context.Context, id job.ID, offset int64, p []byte) (n int, err error) {
+	leave, err := s.beginRead(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer leave()
+	start := offset - offset%partBytes
+	read := func(value []byte) error {
+		if offset-start >= int64(len(value)) {
+			return store.ErrNotFound
+		}
+		n = copy(p, value[offset-start:])
+		return nil
+	}
+	if err = s.get(partKey(id, int(start)), read); errors.Is(err, store.ErrNotFound) {
+		start = 0
+		err = s.get(appendID(nil, kindPayload, id), read)
+	}
+	return n, err
+}
+
 // removePayload adds the deletion of a job's full response body to c. Parts whose length is unreadable stay on disk, like
 // any corrupt record.
 func (s *Store) removePayload(c *change, id job.ID) {
 	var buf [1 + idLen]byte
+	s.reclaimer.compacted.Store(false)
 	c.remove(appendID(buf[:0], kindPayload, id))
+	c.remove(appendID(buf[:0], kindKept, id))
 	length, err := s.partsLength(id)
 	if err != nil {
 		return
 	}
+	s.reclaimer.bytes.Add(int64(length))
 	c.remove(appendID(buf[:0], kindParts, id))
 	for at := 0; at < length; at += partBytes {
 		c.remove(partKey(id, at))

@@ -15,7 +15,7 @@ import (
 // payloadValues returns the number of values that hold payloads, and the size of the largest.
 func payloadValues(t *testing.T, s *Store) (n, largest int) {
 	t.Helper()
-	for _, kind := range []byte{kindPayload, kindParts} {
+	for _, kind := range []byte{kindPayload, kindParts, kindKept} {
 		it, err := s.iterate([]byte{kind})
 		mustSucceed(t, err)
 		for ok := it.First(); ok; ok = it.Next() {
@@ -105,5 +105,39 @@ func TestLargePayloadInOneValueIsRead(t *testing.T) {
 	mustSucceed(t, s.db.Set(appendID(nil, kindPayload, id), payload, nil))
 	if got, err := s.Payload(t.Context(), id); !bytes.Equal(got, payload) {
 		t.Errorf("read %d bytes, %v", len(got), err)
+	}
+}
+
+func TestKeptResultLeavesNothingBehindItsJob(t *testing.T) {
+	j := &job.Job{ID: job.ID{1}, Deadline: time.Now().Add(time.Hour).UnixMilli(), Request: job.Request{
+		UserID: "u", KeyName: "k", URL: "http://t.test",
+	}}
+	for name, remove := range map[string]func(*Store) error{
+		"expired": func(s *Store) error {
+			_, err := s.Expire(t.Context(), time.Now().Add(2*time.Hour), 10)
+			return err
+		},
+		"deleted by v0.12.0": func(s *Store) error {
+			mustSucceed(t, s.db.Delete(appendID(nil, kindJob, j.ID), nil))
+			return s.removeOrphans(t.Context())
+		},
+	} {
+		s := openInMemory(t, vfs.NewMem())
+		in, err := s.Insert(t.Context(), j, store.Default)
+		mustSucceed(t, err)
+		mustSucceed(t, s.Begin(t.Context(), in.Entry, job.State{Tried: 1}, time.Now()))
+		_, err = s.Finish(t.Context(), store.Finish{Job: j, Payload: make([]byte, partBytes+1), Next: job.State{
+			Status: job.Completed, Tried: 1, ExpiresAt: time.Now().Add(time.Hour).UnixMilli(),
+			Result: &job.Result{Status: 200, Truncated: true, Length: partBytes + 1, Rest: job.RestInPayload},
+		}})
+		mustSucceed(t, err)
+		mustSucceed(t, s.removeOrphans(t.Context()))
+		if n, _ := payloadValues(t, s); n != 4 {
+			t.Errorf("%s: %d values, want the index, the length and two parts", name, n)
+		}
+		mustSucceed(t, remove(s))
+		if n, _ := payloadValues(t, s); n != 0 {
+			t.Errorf("%s: %d values are left", name, n)
+		}
 	}
 }

@@ -24,9 +24,11 @@ const (
 // deleted data. When the node rejects jobs because the disk or the store is full, no such compaction runs, and the store would
 // stay full.
 type reclaimer struct {
-	bytes    atomic.Int64 // request body bytes of deleted jobs; responses are not counted
+	bytes    atomic.Int64 // request bodies of deleted jobs, and deleted payloads that had parts
 	inserted atomic.Bool  // a job was inserted since the last check
 	wake     chan struct{}
+	// compacted is set while no result has been deleted since CutResults last compacted them.
+	compacted atomic.Bool
 }
 
 func newReclaimer() *reclaimer { return &reclaimer{wake: make(chan struct{}, 1)} }
@@ -35,6 +37,9 @@ func newReclaimer() *reclaimer { return &reclaimer{wake: make(chan struct{}, 1)}
 func (s *Store) reclaim() {
 	ctx, cancel := s.untilClosing(context.Background())
 	defer cancel()
+	if err := s.removeOrphans(ctx); err != nil && ctx.Err() == nil {
+		s.volume.logger.Warn("deleting the results of deleted jobs failed", "error", err)
+	}
 	for pause := reclaimPause; ; {
 		if !chans.Await(ctx, s.reclaimer.wake) {
 			return

@@ -140,7 +140,8 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 	if hasWebhook {
 		lane = f.Job.WebhookLane()
 	}
-	if hasWebhook && len(f.Payload) > partBytes {
+	kept := f.Next.Result.KeptWhole()
+	if (hasWebhook || kept) && len(f.Payload) > partBytes {
 		if err := s.beginLargeWrite(ctx); err != nil {
 			return job.Entry{}, err
 		}
@@ -172,7 +173,8 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 			s.attempts.remove(id)
 			s.queuedJobs.remove(id)
 			if hasWebhook {
-				s.queuedWebhooks.put(cachedEntry{entry: job.Entry{Lane: lane, Order: order, ID: id}, expiresAt: expiresAt, payload: payload})
+				entry := job.Entry{Lane: lane, Order: order, ID: id}
+				s.queuedWebhooks.put(cachedEntry{entry: entry, expiresAt: expiresAt, payload: payload, kept: kept})
 			}
 		}, err
 	})
@@ -194,13 +196,16 @@ func (s *Store) setFinalState(c *change, f store.Finish, lane job.Lane) error {
 	if err := s.setRecord(c, appendID(buf[:0], kindState, id), &next, 0); err != nil {
 		return err
 	}
+	if f.Job.HasWebhook() {
+		c.stampRecord()
+		c.enqueue(job.Deliveries, lane, id)
+	}
+	if f.Payload != nil && (f.Job.HasWebhook() || next.Result.KeptWhole()) {
+		c.setPayload(id, f.Payload)
+		c.indexKept(id, next.Result.KeptWhole(), job.WebhookNone)
+	}
 	if !f.Job.HasWebhook() {
 		return s.setRecord(c, appendTimed(buf[:0], kindExpiry, next.ExpiresAt, id), &job.Webhook{}, 0)
-	}
-	c.stampRecord()
-	c.enqueue(job.Deliveries, lane, id)
-	if f.Payload != nil {
-		c.setPayload(id, f.Payload)
 	}
 	return nil
 }

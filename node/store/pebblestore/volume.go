@@ -68,6 +68,7 @@ type volume struct {
 	dir           string
 	lock          *pebble.Lock // lock on dir; nil if Pebble creates the directory
 	blockedWrites atomic.Int64 // writes that are waiting for disk space
+	makingRoom    atomic.Bool  // compactions are urgent, because they free the space of results
 
 	frozen atomic.Bool   // set once, after err and memFS
 	failed chan struct{} // closed when the volume freezes
@@ -221,7 +222,9 @@ func (v *volume) logFull() {
 }
 
 // lowOnSpace reports whether a file of the given kind must leave the remaining free space to other files.
-func (v *volume) lowOnSpace(p fileKind) bool { return v.ballast.lowOnSpace(p, v.l0.backlogged.Load()) }
+func (v *volume) lowOnSpace(p fileKind) bool {
+	return v.ballast.lowOnSpace(p, v.l0.backlogged.Load() || v.makingRoom.Load())
+}
 
 // backOff delays Pebble's retry after a table could not be written.
 func (v *volume) backOff(p fileKind, full bool) {

@@ -26,7 +26,7 @@ func (s *Store) Postpone(ctx context.Context, e job.Entry, next job.Webhook) err
 // Settle gives a webhook delivery its final state. It implements store.Transitions.
 func (s *Store) Settle(ctx context.Context, id job.ID, next job.Webhook) error {
 	_, err := s.transition(ctx, id, func(c *change) (func(job.Order), error) {
-		expiresAt, err := s.dequeueDelivery(c, id, next.State.Owable())
+		expiresAt, err := s.dequeueDelivery(c, id, next.State)
 		if err == nil && next.State.Owable() && s.failedTTL > 0 {
 			next.FailedAt = time.Now().UnixMilli()
 			expiresAt, err = s.extendExpiry(c, id, next.FailedAt+s.failedTTL.Milliseconds())
@@ -54,13 +54,14 @@ func (s *Store) extendExpiry(c *change, id job.ID, until int64) (int64, error) {
 	return until, s.setRecord(c, appendID(nil, kindState, id), &state, order)
 }
 
-// dequeueDelivery removes a pending webhook delivery from its queue or the retry schedule. It also deletes the payload unless
-// keepPayload is set. It returns the job's expiry time.
-func (s *Store) dequeueDelivery(c *change, id job.ID, keepPayload bool) (int64, error) {
+// dequeueDelivery removes a pending webhook delivery from its queue or the retry schedule. It also deletes a payload that
+// neither a reader nor a redelivery needs. It returns the job's expiry time.
+func (s *Store) dequeueDelivery(c *change, id job.ID, outcome job.WebhookState) (int64, error) {
 	var buf [64]byte
 	if at, known := s.queuedWebhooks.get(id); known {
 		c.dequeue(job.Deliveries, at.entry.Lane, at.entry.Order)
-		if at.payload && !keepPayload {
+		c.indexKept(id, at.kept, outcome)
+		if at.payload && !at.kept && !outcome.Owable() {
 			s.removePayload(c, id)
 		}
 		return at.expiresAt, nil
@@ -74,7 +75,9 @@ func (s *Store) dequeueDelivery(c *change, id job.ID, keepPayload bool) (int64, 
 	}
 	c.remove(appendID(buf[:0], kindWebhook, id))
 	switch result := now.State.Result; {
-	case keepPayload:
+	case result.KeptWhole():
+		c.indexKept(id, true, outcome)
+	case outcome.Owable():
 	case result != nil && result.Truncated:
 		s.removePayload(c, id)
 	default: // saves a small job the lookup of parts

@@ -24,7 +24,10 @@ func (s *Store) copyOf(ctx context.Context, id job.ID, wanted func(*record) bool
 		if !wanted(r) {
 			return store.Offered{}, store.ErrNotFound
 		}
-		payload, err := db.payload(id)
+		var payload []byte
+		if r.Webhook.State == job.WebhookPending || r.Webhook.State.Owable() {
+			payload, err = db.payload(id)
+		}
 		return store.Offered{Peer: r.peer, Handed: store.NewHanded(r.snapshot(), payload)}, err
 	})
 }

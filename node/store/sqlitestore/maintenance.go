@@ -92,7 +92,8 @@ func (s *Store) inChunks(ctx context.Context, limit int, remove func(db *databas
 }
 
 // removalColumns are the columns that a query for removeFinished must select.
-const removalColumns = `id, moves, length(jobs.record) + length(states.record)`
+const removalColumns = `id, moves, length(jobs.record) + length(states.record) +
+	coalesce((SELECT length(body) FROM payloads WHERE payloads.id = jobs.id), 0)`
 
 // removeFinished deletes the jobs that a query selects, up to removalBytes, and returns their number. An adopted job leaves a
 // tombstone, because its sender may send the job again.

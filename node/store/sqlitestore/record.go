@@ -191,7 +191,7 @@ func nullIfZero[T comparable](v T) sql.Null[T] {
 	return nullUnless(v != zero, v)
 }
 
-// payload returns the full response body that is stored for a job's webhook, or nil.
+// payload returns the full response body of a job, or nil.
 func (db *database) payload(id job.ID) (body []byte, err error) {
 	if err = db.get([]any{&body}, `SELECT body FROM payloads WHERE id = ?`, id[:]); errors.Is(err, store.ErrNotFound) {
 		return nil, nil
@@ -199,7 +199,7 @@ func (db *database) payload(id job.ID) (body []byte, err error) {
 	return body, err
 }
 
-// setPayload stores the full response body for a job's webhook. An empty body deletes it.
+// setPayload stores the full response body of a job. An empty body deletes it.
 func (db *database) setPayload(id job.ID, body []byte) error {
 	if len(body) == 0 {
 		return db.change(`DELETE FROM payloads WHERE id = ?`, id[:])

@@ -36,7 +36,7 @@ CREATE INDEX states_open ON states (attempt_run) WHERE attempt_run IS NOT NULL;
 CREATE INDEX states_offered ON states (id) WHERE peer IS NOT NULL;
 CREATE INDEX states_flushed ON states (flushed) WHERE flushed IS NOT NULL AND expires_at IS NOT NULL;
 
--- The full response body for a webhook, if the state has it truncated.
+-- The full response body, if the state has it truncated.
 CREATE TABLE payloads (id BLOB NOT NULL PRIMARY KEY, body BLOB NOT NULL) STRICT;
 
 -- Jobs that were handed off, or that were adopted and have expired.

@@ -98,10 +98,10 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 				return err
 			}
 		}
-		if !r.job.HasWebhook() {
+		if !r.job.HasWebhook() && !r.State.Result.KeptWhole() {
 			return nil
 		}
-		if err := db.setPayload(r.job.ID, f.Payload); err != nil {
+		if err := db.setPayload(r.job.ID, f.Payload); err != nil || !r.job.HasWebhook() {
 			return err
 		}
 		r.Webhook = job.Webhook{State: job.WebhookPending}
@@ -154,10 +154,10 @@ func (s *Store) Settle(ctx context.Context, id job.ID, next job.Webhook) error {
 		}
 		r.Webhook = next
 		r.Webhook.Order, r.Webhook.DueAt = 0, 0
-		if !next.State.Owable() {
+		if !next.State.Owable() && !r.State.Result.KeptWhole() {
 			return db.setPayload(id, nil)
 		}
-		if ttl := s.options.FailedTTL; ttl > 0 {
+		if ttl := s.options.FailedTTL; ttl > 0 && next.State.Owable() {
 			r.Webhook.FailedAt = time.Now().UnixMilli()
 			r.State.ExpiresAt = max(r.State.ExpiresAt, r.Webhook.FailedAt+ttl.Milliseconds())
 		}

@@ -55,11 +55,25 @@ func OutcomeOf(j client.Job) Outcome {
 	return o
 }
 
+// Get returns a job. If it exceeds maxBytes with its whole result, it has only the result's start.
+func Get(ctx context.Context, c *client.Client, id string, maxBytes int) (client.Job, error) {
+	j, err := c.Peek(ctx, id)
+	if err != nil || j.Result == nil || !j.Result.BodyTruncated {
+		return j, err
+	}
+	limited := *c
+	limited.MaxBytes = maxBytes
+	if whole, err := limited.Get(ctx, id); err == nil {
+		return whole, nil
+	}
+	return j, nil
+}
+
 // Wait follows a job until the job finishes or ctx ends. Wait calls progress with the data of every earlier event, which is
 // a struct of package events.
 //
 // The node skips the webhook of a job whose result Wait has read from the stream. Wait stops reading a result that exceeds
-// maxBytes and returns the stored result instead, so the webhook still delivers the whole body.
+// maxBytes and returns its start instead, so the webhook still delivers the whole body.
 func Wait(ctx context.Context, c *client.Client, id string, maxBytes int, progress func(data any)) (Outcome, error) {
 	limited := *c
 	limited.MaxBytes = maxBytes
@@ -88,7 +102,7 @@ func Wait(ctx context.Context, c *client.Client, id string, maxBytes int, progre
 // finished, storedOutcome returns streamErr.
 func storedOutcome(ctx context.Context, c *client.Client, id string, streamErr error) (Outcome, error) {
 	if ctx.Err() == nil {
-		if j, err := c.Get(ctx, id); err == nil && j.Status.Ended() {
+		if j, err := c.Peek(ctx, id); err == nil && j.Status.Ended() {
 			return OutcomeOf(j), nil
 		}
 	}

@@ -62,7 +62,7 @@ func WaitUnlessDown(ctx context.Context, c *client.Client, id string, maxBytes i
 	go func() {
 		defer close(held)
 		for pause := briefOutage; ctxtime.Sleep(waiting, pause); pause = outageCheckInterval {
-			j, err := c.Get(waiting, id)
+			j, err := c.Peek(waiting, id)
 			if text, since := describeOutage(&j); err == nil && text != "" && time.Since(since) >= briefOutage {
 				held <- OutcomeOf(j)
 				cancel()

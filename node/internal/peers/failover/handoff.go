@@ -35,7 +35,7 @@ func (s *Service) newGiver() (*handoff.Giver, error) {
 	return handoff.NewGiver(handoff.GiverConfig{
 		Store: membership.Offers{Offerer: s.Store, ToRegions: true}, Unfinished: s.Store.Unfinished, Lines: s.Taker.Lines, Holds: s.Holds,
 		Peers: otherNodes{}, Transport: regionTransport{s.Router}, Unsent: func(err error) bool { return errors.Is(err, errUnsent) },
-		Logger: s.Logger,
+		Payload: s.Store.Payload, Logger: s.Logger,
 	})
 }
 

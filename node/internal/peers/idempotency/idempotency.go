@@ -9,6 +9,7 @@ import (
 	"iter"
 	"sync"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/results"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -18,9 +19,10 @@ import (
 type Shared struct {
 	*results.Region
 
-	local   store.Store
-	cancel  context.CancelFunc // nil before Start
-	running sync.WaitGroup
+	local    store.Store
+	maxBytes int                // of a body in Valkey
+	cancel   context.CancelFunc // nil before Start
+	running  sync.WaitGroup
 }
 
 // New returns a Shared for the jobs in local. It opens no connection before Start.
@@ -29,7 +31,7 @@ func New(c results.Config, local store.Store) (*Shared, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Shared{Region: remote, local: local}, nil
+	return &Shared{Region: remote, local: local, maxBytes: c.MaxBytes}, nil
 }
 
 // Start connects to Valkey and starts the background writer, which runs until Stop.
@@ -73,6 +75,12 @@ func (s *Shared) snapshots(ctx context.Context, ids iter.Seq2[job.ID, error]) it
 			var found job.Snapshot
 			if err == nil {
 				found, err = s.local.Get(ctx, id)
+			}
+			if r := found.State.Result; err == nil && r.KeptWhole() && s.maxBytes > tempfile.SmallBytes {
+				whole := *r
+				whole.Body, err = s.local.Payload(ctx, id)
+				whole.Truncated = int64(len(whole.Body)) < r.Length
+				found.State.Result = &whole
 			}
 			if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrCorrupt) {
 				continue

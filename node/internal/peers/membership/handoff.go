@@ -68,7 +68,7 @@ type Handoff struct {
 func (c *Cluster) NewHandoff(cfg HandoffConfig) (*Handoff, error) {
 	metrics, peers := handoff.NewMetrics(c.cfg.Registerer), successors{c}
 	send := handoff.GiverConfig{
-		Store: Offers{Offerer: cfg.Store}, Unfinished: cfg.Store.Unfinished,
+		Store: Offers{Offerer: cfg.Store}, Unfinished: cfg.Store.Unfinished, Payload: cfg.Store.Payload,
 		Lines: cfg.Queues, Backlog: cfg.Backlog, Release: cfg.Queues.Release, Holds: cfg.Holds,
 		Peers: peers, Recipient: peers.copyRecipient, Transport: c.transport(), Unsent: outbound.Unsent,
 		Sign: c.signer.Sign, Metrics: metrics, Logger: c.cfg.Logger,

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
@@ -80,7 +81,7 @@ func checkBodyRoundTrip(t *testing.T, body string) {
 	})
 }
 
-// A large response is truncated in the stored result but complete in the webhook.
+// A response that the setting cuts in the stored result is complete in the webhook.
 func TestLargeResponseIsDeliveredInFull(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		for name, body := range map[string]string{
@@ -97,7 +98,7 @@ func TestLargeResponseIsDeliveredInFull(t *testing.T) {
 				t.Errorf("%s: the receiver got %d deliveries", name, len(d))
 			}
 		}
-	})
+	}, func(c *node.Config) { c.ResultMaxBytes = 64 << 10 })
 }
 
 // Invalid headers are rejected at submission. Hop-by-hop headers are removed and do not stop the job.

@@ -75,7 +75,7 @@ func TestPeerGetsOnlyAReadOfAnotherUsersJob(t *testing.T) {
 			r.As("ada", q[0], "/jobs/"+id+q[1], "").Want(t, 404, "job not found")
 		}
 		for _, q := range older.Requests() {
-			if strings.HasPrefix(q.Path, "/jobs") && (q.Method != http.MethodGet || q.Path != "/jobs/"+id) {
+			if strings.HasPrefix(q.Path, "/jobs") && (q.Method != http.MethodGet || q.Path != "/jobs/"+id+"?result=start") {
 				t.Errorf("the peer got %s %s", q.Method, q.Path)
 			}
 		}

@@ -3,7 +3,7 @@
 // The files of large bodies take at most a quarter of the space that would be free without them, and a descriptor
 // each. Beyond that, a body stays in memory. If memory runs out too, the node does not repeat the request:
 //
-//   - A job's response waits for memory until the attempt's timeout. The job then ends with what the node has read.
+//   - A job's response waits for memory until the attempt's timeout. The job then fails with result_lost.
 //   - A relayed or streamed response waits for at most 4 s. Its client gets all of it, but its result is truncated.
 //   - The line of a batch fails.
 //   - A stream's last event is never cut. It keeps its response's memory until its clients have read it.

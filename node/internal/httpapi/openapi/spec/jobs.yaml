@@ -98,6 +98,7 @@ paths:
       summary: Get a job with its attempts and its result
       parameters:
         - {$ref: "#/components/parameters/JobID"}
+        - {name: result, in: query, description: Returns only the first 64 KiB of a large body., schema: {enum: [start], type: string}}
       responses:
         "200":
           description: The job.
@@ -132,6 +133,7 @@ paths:
         - {name: idempotent_key, in: query, required: true, schema: {type: string, minLength: 1}}
         - {name: user_id, in: query, description: Required unless the scope is `shared` or the request has a user token., schema: {type: string}}
         - {name: idempotency_scope, in: query, schema: {$ref: "#/components/schemas/IdempotencyScope"}}
+        - {name: result, in: query, description: Returns only the first 64 KiB of a large body., schema: {enum: [start], type: string}}
       responses:
         "200":
           description: The result of the finished job that has the key.
@@ -340,7 +342,7 @@ components:
       properties:
         response_status: {type: integer, description: "The HTTP status, or 0 if there was no response."}
         content_type: {type: string}
-        body: {type: string, description: The first `AQUIFER_RESULT_MAX_BYTES` of the body.}
+        body: {type: string, description: "The body, or its start if `body_truncated` is set."}
         body_encoding: {$ref: "#/components/schemas/BodyEncoding"}
         body_truncated: {type: boolean}
         headers: {$ref: "#/components/schemas/Headers"}
