@@ -59,7 +59,7 @@ type Config struct {
 	RetryAfterMaxSeconds   int      `env:"AQUIFER_RETRY_AFTER_MAX_SECONDS" envDefault:"3600" unit:"s" min:"1" max:"86400" doc:"Longest Retry-After that the node honors. Longer values are capped."`
 	MaxResponseBytes       int64    `env:"AQUIFER_RESPONSE_MAX_BYTES" envDefault:"16777216" unit:"bytes" min:"1" doc:"Largest response body that is kept for a webhook or an event. A longer body is truncated and marked as such. POST /proxy streams any size."`
 	FollowRedirects        int      `env:"AQUIFER_FOLLOW_REDIRECTS" envDefault:"0" min:"0" max:"5" doc:"Number of redirects that an attempt follows. With 0, the redirect response is the job's result."`
-	Egress                 string   `env:"AQUIFER_EGRESS" envDefault:"any" oneof:"any,public" doc:"Addresses that the node may connect to. public blocks private, loopback and shared (carrier-grade NAT) addresses. Unless you set any, public applies to user tokens. Link-local and cloud metadata addresses are blocked in both modes."`
+	Egress                 string   `env:"AQUIFER_EGRESS" envDefault:"any" oneof:"any,public" doc:"Addresses that the node may connect to. public blocks private, loopback and shared (carrier-grade NAT) addresses. Writing any differs from leaving it unset, which applies public to user tokens. Link-local and cloud metadata addresses are blocked in both modes."`
 	EgressAllow            []string `env:"AQUIFER_EGRESS_ALLOW" unit:"hosts or CIDRs" doc:"Comma-separated hosts, addresses or CIDRs that are exempt from all blocks of AQUIFER_EGRESS."`
 
 	ResultMaxBytes      int64 `section:"Results and streams" env:"AQUIFER_RESULT_MAX_BYTES" envDefault:"65536" unit:"bytes" min:"0" doc:"How much of a response body is kept for GET /jobs/{id}; 0 keeps none."`

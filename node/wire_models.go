@@ -60,7 +60,7 @@ type modelWiring struct {
 // build creates the guard of the routes that isolate users. It exists without such a route too, because a reload may add one.
 func (w *modelWiring) build(context.Context) error {
 	table := owners.NewTable(w.storage.pairs)
-	w.isolation = &isolation.Guard{Owners: table}
+	w.isolation = &isolation.Guard{Owners: table, Scopes: func() []string { return w.currentRoutes().AccountScopes() }}
 	w.register(feature{
 		Name: "object owners",
 		Run:  func(ctx context.Context) error { table.Run(ctx, w.deps.Logger); return nil },

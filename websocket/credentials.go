@@ -44,6 +44,7 @@ func ownerOf(q request, header http.Header) session.Owner {
 		values := header[name]
 		if name == "Cookie" {
 			values = slices.DeleteFunc(strings.Split(strings.Join(values, "; "), "; "), anonymousCookie.MatchString)
+			slices.SortStableFunc(values, func(a, b string) int { return strings.Compare(cookieName(a), cookieName(b)) })
 		}
 		if len(values) > 0 && !anonymousHeader.MatchString(name) {
 			parts = append(parts, name, strings.Join(values, "\n"))
@@ -54,6 +55,11 @@ func ownerOf(q request, header http.Header) session.Owner {
 		Credentials: sitesession.Hash(parts...)[:ownerHashDigits],
 		Backend:     sitesession.Hash(q.session, backend.String())[:ownerHashDigits],
 	}
+}
+
+func cookieName(pair string) string {
+	name, _, _ := strings.Cut(pair, "=")
+	return name
 }
 
 // isDefault reports whether a URL is the operator's default backend, which a bridge names like any other.

@@ -36,6 +36,9 @@ const (
 // ErrRefused is the Roster.Unsettled error of a node that reached a member and was rejected.
 var ErrRefused = errors.New("a member rejected the join")
 
+// errUntrusted is the ErrRefused that Config.Admit causes, at either node.
+var errUntrusted = fmt.Errorf("%w", ErrRefused)
+
 // ErrOnlySeed is the Roster.Unsettled error of a node whose seeds name only itself. It still waits, because other members may have it
 // as their seed.
 var ErrOnlySeed = errors.New("no other member was found yet: the seeds name only this node")
@@ -100,7 +103,11 @@ func (s *session) isOther(seed netip.AddrPort) bool {
 func (s *session) logRejection(now time.Time) {
 	switch {
 	case s.rejected != nil && s.rejectedAt.IsZero():
-		s.v.deps.Logger.Warn("members reject this node's gossip", "error", s.rejected.Error(), "setting", keySetting, "settled", s.settled)
+		setting := keySetting
+		if errors.Is(s.rejected, errUntrusted) {
+			setting = networksSetting
+		}
+		s.v.deps.Logger.Warn("members reject this node's gossip", "error", s.rejected.Error(), "setting", setting, "settled", s.settled)
 		s.rejectedAt = now
 	case s.rejected != nil:
 		s.rejectedAt = now
@@ -158,7 +165,7 @@ func (s *session) syncWithAll(addresses []netip.AddrPort) []error {
 // syncWith runs a push/pull sync with the node at an address.
 func (s *session) syncWith(a netip.AddrPort) error {
 	if s.v.cfg.checksAddresses() && !s.v.cfg.Admit(a.Addr()) {
-		return fmt.Errorf("%w: the seed %s is not in this node's %s", ErrRefused, a, networksSetting)
+		return fmt.Errorf("%w: the seed %s is not in this node's %s", errUntrusted, a, networksSetting)
 	}
 	_, err := s.list.Join([]string{a.String()})
 	if err == nil {
@@ -171,7 +178,7 @@ func (s *session) syncWith(a netip.AddrPort) error {
 		}
 	}
 	if strings.Contains(text, untrustedText) {
-		return fmt.Errorf("%w: the node at %s has no gossip key, and this node is not in its %s", ErrRefused, a, networksSetting)
+		return fmt.Errorf("%w: the node at %s has no gossip key, and this node is not in its %s", errUntrusted, a, networksSetting)
 	}
 	if strings.Contains(text, "i/o timeout") && !strings.Contains(text, "dial") {
 		return fmt.Errorf("%w: %s", errStalled, text)

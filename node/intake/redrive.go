@@ -45,6 +45,7 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 	}
 	if request.Attached || request.BatchLine != nil {
 		dropReplacedAPIKey(&request)
+		request.Headers = slices.DeleteFunc(slices.Clone(request.Headers), isLostSessionID)
 		if err := checkCredentials(id, &request); err != nil {
 			return Receipt{}, err
 		}
@@ -57,6 +58,13 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 		_ = in.Record(context.WithoutCancel(ctx), id, old.State)
 	}
 	return got, err
+}
+
+// isLostSessionID reports whether h is a redacted header such as X-Claude-Code-Session-Id. Agents send one with each
+// call, which works without it.
+func isLostSessionID(h job.Header) bool {
+	name := strings.ReplaceAll(strings.ToLower(h.Name), "_", "-")
+	return h.Value == job.Redacted && strings.HasSuffix(name, "session-id")
 }
 
 // dropReplacedAPIKey removes Google's redacted parameter key from the URL, if the request has that API key in a header.

@@ -50,6 +50,11 @@ func ParsePage(kind string, body []byte) (*Page, error) {
 	return p, nil
 }
 
+// HasProviderForm reports whether the page has the members by which a list of OpenAI or Anthropic differs from most others.
+func (p *Page) HasProviderForm() bool {
+	return string(p.members["object"]) == `"list"` || p.members["first_id"] != nil
+}
+
 // Advance changes the page's query into that of the next page, and reports whether there is one. Call it before Filter.
 func (p *Page) Advance(query url.Values, anthropic bool) bool {
 	for member, names := range map[string][2]string{"nextPageToken": {"pageToken", "pageSize"}, "next_page": {"page", "limit"}} {

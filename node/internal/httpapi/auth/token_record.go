@@ -15,11 +15,16 @@ import (
 // tokenRecordKey holds tokenRecord of the last start with tokens. It is never deleted.
 const tokenRecordKey = "had-tokens"
 
-// tokenRecord returns "networks=" and the entries of NetworksVariable, in lower case, sorted and separated by commas.
-func tokenRecord(networks []string) string {
-	entries := strings.Split(strings.ToLower(strings.Join(networks, ",")), ",")
-	slices.Sort(entries)
-	return "networks=" + strings.Join(entries, ",")
+// tokenRecord returns "networks=" and the sorted CIDRs of NetworksVariable, separated by commas. Two spellings of one list
+// have the same record.
+func tokenRecord(entries []string) string {
+	networks, _ := ParseNetworks(entries) // the configuration is valid
+	var cidrs []string
+	for _, n := range networks {
+		cidrs = append(cidrs, n.Masked().String())
+	}
+	slices.Sort(cidrs)
+	return "networks=" + strings.Join(slices.Compact(cidrs), ",")
 }
 
 func readTokenRecord(ctx context.Context, records store.KeyValues) (string, error) {
@@ -58,7 +63,7 @@ func CheckWithoutTokens(ctx context.Context, records store.KeyValues, networks [
 		return errors.New(problem + "set " + NetworksVariable + " to the networks that may use the node, such as loopback")
 	case stored == tokenRecord(networks):
 		return fmt.Errorf(problem+"change %s from %q, which opened only the metrics beside the tokens; "+
-			"adding an entry such as 127.0.0.1 is enough", NetworksVariable, strings.Join(networks, ","))
+			"adding an entry such as 127.0.0.2 is enough", NetworksVariable, strings.Join(networks, ","))
 	}
 	return nil
 }

@@ -35,6 +35,8 @@ type Guard struct {
 	Owners *owners.Table
 	// Peers is nil without a cluster or replication.
 	Peers *owners.Syncer
+	// Scopes returns the pool, or else the name, of each route with API keys. It may be nil.
+	Scopes func() []string
 }
 
 // Admit checks and marks a call to a route that isolates its users. base is the route's URL, if it has one. The error
@@ -146,7 +148,7 @@ func (c caller) check(ctx context.Context, refs map[objects.Ref]bool) error {
 		r, known := found[c.keyOf(ref)]
 		atProvider := known && !r.Unstored
 		harmless := !atProvider && !needed
-		if r.User == c.user || harmless || c.lenient && !known {
+		if r.User == c.user || harmless || c.lenient && !known && !c.ownedElsewhere(ctx, ref) {
 			continue
 		}
 		if !c.alsoGot(ctx, ref) {
@@ -154,6 +156,23 @@ func (c caller) check(ctx context.Context, refs map[objects.Ref]bool) error {
 		}
 	}
 	return nil
+}
+
+// ownedElsewhere reports whether another user has created an object through another route, which may lead to the same account.
+func (c caller) ownedElsewhere(ctx context.Context, ref objects.Ref) bool {
+	if c.Scopes == nil {
+		return false
+	}
+	return slices.ContainsFunc(c.Scopes(), func(scope string) bool {
+		if scope == c.scope {
+			return false
+		}
+		other := c
+		other.scope = scope
+		found, err := other.lookUp(ctx, map[objects.Ref]bool{ref: true})
+		r, known := found[other.keyOf(ref)]
+		return err != nil || known && r.User != c.user
+	})
 }
 
 // ownCopy returns the Ref under which the user has an item whose ID another user got first. Ollama draws IDs from a million numbers.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/internal/provider/objects"
 	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
@@ -152,6 +154,9 @@ func (a *attempt) list(ctx context.Context, c dispatch.Call) (out dispatch.Outco
 			return out, sig
 		}
 		page, found, err := a.readPage(ctx, &out)
+		if a.mayBeOtherAPI(c) && (errors.Is(err, errNoPage) || err == nil && !page.HasProviderForm() && !ownsAny(found)) {
+			return out, sig
+		}
 		if err != nil {
 			return failure(out, "the provider's list cannot be filtered"), sig // the error may quote the list
 		}
@@ -167,6 +172,23 @@ func (a *attempt) list(ctx context.Context, c dispatch.Call) (out dispatch.Outco
 	return failure(out, fmt.Sprintf("%d pages of the provider's list have no object of this user; narrow the list", maxPages)), sig
 }
 
+// mayBeOtherAPI reports whether only the path suggests that a call goes to a model provider. Other APIs have /v1/files
+// too, and the default leaves their lists alone. Google's are always filtered, because a client can choose their form.
+func (a *attempt) mayBeOtherAPI(c dispatch.Call) bool {
+	u, err := url.Parse(c.URL)
+	if err != nil || !a.lenient || strings.Contains(u.Path, "/v1beta") {
+		return false
+	}
+	_, isProvider := catalog.AtHost(u.Hostname())
+	return !isProvider
+}
+
+func ownsAny(found owners.Records) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(found)), func(r owners.Record) bool { return r != owners.Record{} })
+}
+
+var errNoPage = errors.New("the response is no list of a provider")
+
 // readPage returns the page in a response, and the records of its objects.
 func (a *attempt) readPage(ctx context.Context, out *dispatch.Outcome) (*objects.Page, owners.Records, error) {
 	var content bytes.Buffer
@@ -174,6 +196,9 @@ func (a *attempt) readPage(ctx context.Context, out *dispatch.Outcome) (*objects
 		return nil, nil, err
 	}
 	page, err := objects.ParsePage(a.op.Kind, content.Bytes())
+	if err != nil && !out.Truncated {
+		err = errNoPage
+	}
 	if err != nil {
 		return nil, nil, err
 	}

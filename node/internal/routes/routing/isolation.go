@@ -2,8 +2,10 @@ package routing
 
 import (
 	"bytes"
+	"cmp"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
@@ -18,6 +20,16 @@ func (r *Route) Isolates() bool { return r.IsolateUsers != nil && *r.IsolateUser
 // IsolatesByDefault reports whether the route has API keys and no isolate_users. It then isolates the calls that user
 // tokens make to a model provider's API.
 func (r *Route) IsolatesByDefault() bool { return r.IsolateUsers == nil && r.HasKeys && !r.PlainHTTP }
+
+// AccountScopes returns the names under which the routes with API keys record the owners of objects.
+func (routes Table) AccountScopes() (scopes []string) {
+	for _, r := range routes {
+		if scope := cmp.Or(r.Pool, r.Name); r.HasKeys && !slices.Contains(scopes, scope) {
+			scopes = append(scopes, scope)
+		}
+	}
+	return scopes
+}
 
 // AddressesProvider reports whether a call is one that the route would isolate by default.
 func (r *Route) AddressesProvider(q *job.Request, decoding *contentcoding.Limiter) bool {

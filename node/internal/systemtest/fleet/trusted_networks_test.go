@@ -77,6 +77,7 @@ func TestStoreThatHadTokensStartsWithoutThemOnlyOnPurpose(t *testing.T) {
 		{"no list", nil, nil, "set AQUIFER_TRUSTED_NETWORKS"},
 		{"a new list", nil, []string{"loopback"}, ""},
 		{"a scraper's list", []string{"private", "loopback"}, []string{"loopback", "Private"}, "change AQUIFER_TRUSTED_NETWORKS"},
+		{"another spelling", []string{"10.9.0.50"}, []string{"10.9.0.50/32"}, "change AQUIFER_TRUSTED_NETWORKS"},
 		{"a dropped list", []string{"private"}, nil, "set AQUIFER_TRUSTED_NETWORKS"},
 		{"a changed list", []string{"private"}, []string{"private", "127.0.0.1"}, ""},
 	} {

@@ -131,3 +131,31 @@ func TestDefaultIsolationHoldsAtEveryNodeAndAfterRestarts(t *testing.T) {
 		}
 	}, withKeyedRoute("http://gpu.test"))
 }
+
+func TestDefaultIsolationLeavesTheListsOfOtherAPIsAlone(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		for path, body := range map[string]string{
+			"/v1/files":             `{"files":[{"id":"a1","name":"report.pdf"}],"total":1}`,
+			"/api/v1/conversations": `{"results":[{"id":"c1"}]}`,
+			"/v1/batches":           `[{"id":"b1"}]`,
+			"/v2/batches":           `{"data":[{"id":7}]}`,
+		} {
+			s.Target.Reply(nodetest.Text(body))
+			s.As("bob", "GET", "/via/api"+path, "").Want(t, 200, "").WantBody(t, body)
+		}
+		s.Target.Reply(nodetest.Text(`{"object":"list","data":[{"id":"file-old"}]}`))
+		s.As("bob", "GET", "/via/api/v1/files", "").Want(t, 200, `"data":[]`)
+	}, fixture.WithUserTokens, withKeyedRoute("http://target.test"))
+}
+
+func TestSecondRouteToAnAccountHidesTheObjectsOfTheFirst(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Answer(answerAsAccount)
+		s.As("ada", "POST", "/via/api/v1/files", "{}").Want(t, 200, "")
+		s.As("bob", "GET", "/via/second/v1/files/file-ada", "").Want(t, 404, "not an object of this user")
+		s.As("ada", "GET", "/via/second/v1/files/file-ada", "").Want(t, 200, "")
+		s.As("bob", "GET", "/via/second/v1/files/file-old", "").Want(t, 200, "")
+	}, fixture.WithUserTokens, withKeyedRoute("http://target.test"), func(c *node.Config) {
+		c.Routes["second"] = node.Route{Backends: c.Routes["api"].Backends}
+	})
+}

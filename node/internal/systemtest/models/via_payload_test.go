@@ -127,7 +127,7 @@ func TestFailedCallKeepsNoCredentialsAndItsRedriveBringsThem(t *testing.T) {
 		inHeaders := send(path, body, "Authorization", "Bearer OLD", "Cookie", "id=OLD").Want(t, 502, "").ID()
 		inQuery := send(path+"?alt=sse&key=OLD", body).Want(t, 502, "").ID()
 		signed := send(path+"?sig=OLD", body).Want(t, 502, "").ID()
-		without := send(path, body).Want(t, 502, "").ID()
+		without := send(path, body, "X-Claude-Code-Session-Id", "OLD", "Session_id", "OLD").Want(t, 502, "").ID()
 		s.Node.Stop()
 		s.Node.Start()
 

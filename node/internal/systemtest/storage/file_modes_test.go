@@ -32,7 +32,7 @@ func TestOnlyTheOwnerCanReadTheNodesFiles(t *testing.T) {
 func checkFileModes(t *testing.T, backend, dir string) {
 	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
 		cfg := node.DefaultConfig()
-	cfg.Auth.TrustedNetworks = []string{"0.0.0.0/0"}
+		cfg.Auth.TrustedNetworks = []string{"0.0.0.0/0"}
 		cfg.Listen, cfg.StoreBackend, cfg.DBPath, cfg.MemoryLimitMB = ":80", backend, filepath.Join(dir, "aquifer.db"), 0
 		process := f.Net.Machine("one.test").Process()
 		n, err := node.New(cfg, node.Deps{Listen: process.Listen, Dial: process.Dial, LookupIP: f.Net.LookupIP})

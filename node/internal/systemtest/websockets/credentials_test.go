@@ -265,11 +265,11 @@ func TestWebSocketCredentialsOutlastARestart(t *testing.T) {
 func TestWebSocketCredentialsAreAllThatCanNameAUser(t *testing.T) {
 	runRawChat(t, func(_ *testing.T, _ *nodetest.Node, c gatedChat) {
 		c.Refuse(nil)
-		cookie := fixture.WSHeader("Cookie", "_ga=1; sid=ada")
+		cookie := fixture.WSHeader("Cookie", "_ga=1; sid=ada; lang=en")
 		c.Dial(c.first, c.query, c.as("ada"), cookie).Until("reconnecting")
 		for _, same := range [][2]string{
 			{"X-Request-ID", "1"}, {"X-Amzn-Trace-Id", "1"}, {"traceparent", "1"}, {"X-Forwarded-For", "192.0.2.1"},
-			{"CF-Connecting-IP", "192.0.2.1"}, {"User-Agent", "new"}, {"Cookie", "sid=ada; _ga_X1=2; AWSALB=3"},
+			{"CF-Connecting-IP", "192.0.2.1"}, {"User-Agent", "new"}, {"Cookie", "lang=en; sid=ada; _ga_X1=2; AWSALB=3"},
 		} {
 			c.Dial(c.first, c.query, c.as("ada"), cookie, fixture.WSHeader(same[0], same[1])).Expect("replaying")
 		}
