@@ -305,7 +305,7 @@ bench-vllm: build ## Run agents on your own vLLM servers, through a node and SGL
 # Without GOGC, the 100 MB of garbage that a node allows would vary more than a leak.
 e2e: build ## Send jobs through the real binary with restarts; none may be lost or executed twice.
 	bin/aquifer-bench e2e --only node --forwarded --rounds 1 --jobs $(E2E_JOBS)
-	bin/aquifer-bench e2e --only node --rounds 1 --jobs $(E2E_JOBS) --durability sync
+	bin/aquifer-bench e2e --only node --rounds 1 --jobs $(E2E_JOBS) --durability flush
 	bin/aquifer-bench soak --env GOGC=80 $(if $(LONG),,--duration 260s --restarts 4 --retention 5s --rate 200)
 	$(if $(LONG),bin/aquifer-bench backlog)
 
@@ -367,7 +367,7 @@ e2e-kill: ## Kill the real binary with -9 at random and at every crash point; fe
 e2e-chaos: build ## Inject faults into real clusters under load; no job may be lost, and every duplicate must be explained.
 	.ci/valkey
 	bin/aquifer-scenario chaos $(if $(LONG),,--short)
-	$(if $(LONG),bin/aquifer-scenario chaos --durability sync)
+	$(if $(LONG),bin/aquifer-scenario chaos --durability flush)
 	$(if $(LONG),bin/aquifer-scenario chaos --shared-rps 36 --users 2)
 
 SICK_NODE = bin/aquifer-scenario sick-node $(AQUIFER_BIN:%=--node %) $(OLD:%=--old %)

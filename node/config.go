@@ -249,7 +249,7 @@ func (c *Config) jobRules() job.Rules {
 // PebbleConfig configures the built-in Pebble store.
 type PebbleConfig struct {
 	WALSyncIntervalMS int `env:"AQUIFER_PEBBLE_WAL_SYNC_INTERVAL_MS" envDefault:"5" unit:"ms" min:"0" max:"1000" doc:"How long group commit may delay an fsync under load, so that writes can share it. Values above 2 act as 2. A higher value means fewer syncs and slower responses."`
-	FlushIntervalMS   int `env:"AQUIFER_PEBBLE_FLUSH_INTERVAL_MS" envDefault:"100" unit:"ms" min:"0" max:"60000" doc:"Time between background syncs, with either backend. A power cut can lose the writes of this interval; a process crash loses none. With 0, each new job is synced before it is acknowledged."`
+	FlushIntervalMS   int `env:"AQUIFER_PEBBLE_FLUSH_INTERVAL_MS" envDefault:"0" unit:"ms" min:"0" max:"60000" doc:"With 0, each new job is synced to disk before it is acknowledged, with either backend. Another value is the time between background syncs, and a power cut can lose the jobs of that interval."`
 	CacheMB           int `env:"AQUIFER_PEBBLE_CACHE_MB" envDefault:"24" unit:"MB" min:"1" max:"65536" doc:"Size of the store's cache, with either backend. It is capped at a quarter of AQUIFER_MEMORY_LIMIT_MB."`
 }
 

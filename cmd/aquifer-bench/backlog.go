@@ -12,7 +12,7 @@ import (
 // backlogCmd measures a node with a large backlog.
 type backlogCmd struct {
 	nodeOptions
-	Durability durability    `help:"Durability mode of the node: default or sync." enum:"default,sync" default:"default"`
+	Durability durability    `help:"Durability mode of the node: default or flush." enum:"default,flush" default:"default"`
 	Queued     int           `help:"Jobs to queue." default:"1000000"`
 	Graceful   bool          `help:"Restart with SIGTERM instead of kill -9."`
 	Rounds     int           `help:"Rounds of the accept rate; each measures the node with the backlog and an empty one." default:"5"`

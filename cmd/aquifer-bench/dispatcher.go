@@ -37,8 +37,8 @@ func (s cpuLimit) env() map[string]string {
 type durability string
 
 const (
-	durabilityDefault durability = "default" // an acknowledged job survives a process crash
-	durabilitySync    durability = "sync"    // an acknowledged job is synced to disk
+	durabilityDefault durability = "default" // an acknowledged job is synced to disk
+	durabilityFlush   durability = "flush"   // an acknowledged job survives a process crash
 )
 
 // nodeOptions are the flags of every command that starts a node.
@@ -84,8 +84,9 @@ func (o nodeOptions) newNode(dir string, setup nodeSetup) (*dispatcher, error) {
 		"AQUIFER_SHUTDOWN_QUIESCE_MS":           "0",
 		"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS":      "10",
 	})
-	if setup.durability == durabilitySync {
-		env["AQUIFER_PEBBLE_FLUSH_INTERVAL_MS"] = "0"
+	env["AQUIFER_PEBBLE_FLUSH_INTERVAL_MS"] = "0" // v0.12.0 has another default
+	if setup.durability == durabilityFlush {
+		env["AQUIFER_PEBBLE_FLUSH_INTERVAL_MS"] = "100"
 	}
 	maps.Copy(env, setup.env)
 	maps.Copy(env, o.Env)

@@ -15,7 +15,7 @@ type e2eCmd struct {
 	peerOptions
 	cpuLimit
 	workload
-	Durability durability `help:"Durability mode of the node: default or sync." enum:"default,sync" default:"default"`
+	Durability durability `help:"Durability mode of the node: default or flush." enum:"default,flush" default:"default"`
 	Rounds     int        `help:"Rounds; in each one every contender runs once." default:"5"`
 	Only       string     `help:"Run only the relay or only the node." enum:",relay,node" default:""`
 	Forwarded  bool       `help:"Also run a two-node cluster whose entry node forwards every job."`

@@ -128,9 +128,10 @@ func TestChecks(t *testing.T) {
 		return gateReport{
 			Closed: []summary{
 				{Contender: nodeDefault, PeakRSS: spread{Median: 100}, Ratios: map[string]spread{
-					jetStreamName: {Median: 1 - miss}, relayName: {Median: 0.95 - miss}, nodeLong: {Median: 1.2 + miss},
+					jetStreamSync: {Median: 2 - miss}, nodeFlush: {Median: 0.8 - miss},
+					relayName: {Median: 0.95 - miss}, nodeLong: {Median: 1.2 + miss},
 				}},
-				{Contender: nodeSync, Ratios: map[string]spread{nodeDefault: {Median: 0.8 - miss}}},
+				{Contender: nodeFlush, Ratios: map[string]spread{jetStreamName: {Median: 1 - miss}}},
 				{Contender: nodeLong, PeakRSS: spread{Median: 1200 + miss}},
 			},
 			HTTP2: []summary{{Contender: nodeDefault, Ratios: map[string]spread{relayName: {Median: 0.85 - miss}}, Tally: tally{Refused: rejected}}},
@@ -138,7 +139,7 @@ func TestChecks(t *testing.T) {
 	}
 	for ok, rep := range map[bool]gateReport{true: report(0, 0), false: report(0.01, 1)} {
 		list := checks(rep)
-		if len(list) != 7 {
+		if len(list) != 8 {
 			t.Fatalf("%d checks", len(list))
 		}
 		for _, c := range list {
@@ -212,20 +213,21 @@ func TestNodeEnvironment(t *testing.T) {
 	path := standIn(t)
 	o := nodeOptions{Node: path, Env: map[string]string{"AQUIFER_SHUTDOWN_QUIESCE_MS": "9", "GOGC": "50"}}
 	dir := t.TempDir()
-	n, err := o.newNode(dir, nodeSetup{durability: durabilitySync, targets: rates("127.0.0.1:9")})
+	n, err := o.newNode(dir, nodeSetup{durability: durabilityFlush, targets: rates("127.0.0.1:9")})
 	if err != nil {
 		t.Fatal(err)
 	}
 	env := strings.Join(n.Environ(), "\n")
 	for _, want := range []string{
-		"AQUIFER_PEBBLE_FLUSH_INTERVAL_MS=0", "AQUIFER_SHUTDOWN_QUIESCE_MS=9", "GOGC=50", "AQUIFER_LISTEN=" + n.Addr,
+		"AQUIFER_PEBBLE_FLUSH_INTERVAL_MS=100", "AQUIFER_SHUTDOWN_QUIESCE_MS=9", "GOGC=50", "AQUIFER_LISTEN=" + n.Addr,
 		"DB_PATH=" + filepath.Join(dir, "db"), "CONFIG_PATH=" + filepath.Join(dir, "config.yaml"),
 	} {
 		if !strings.Contains(env, want) {
 			t.Errorf("no %s in\n%s", want, env)
 		}
 	}
-	if usual, err := o.newNode(t.TempDir(), nodeSetup{durability: durabilityDefault}); err != nil || strings.Contains(strings.Join(usual.Environ(), "\n"), "FLUSH") {
+	if usual, err := o.newNode(t.TempDir(), nodeSetup{durability: durabilityDefault}); err != nil ||
+		!slices.Contains(usual.Environ(), "AQUIFER_PEBBLE_FLUSH_INTERVAL_MS=0") {
 		t.Errorf("default durability: %v, %v", usual, err)
 	}
 	raw, err := os.ReadFile(filepath.Join(dir, "config.yaml"))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -25,7 +26,8 @@ type gateCmd struct {
 // Help returns the command's detailed help.
 func (gateCmd) Help() string {
 	return `Runs the node in both durability modes, the relay and the peers in turn, then the node and the relay
-with HTTP/2, and prints each ratio next to its goal. A peer has a goal if it is named jetstream.
+with HTTP/2, and prints each ratio next to its goal. A peer has a goal if it is named jetstream, and then
+also runs with --sync.
 
 The exit code is 1 if a job was lost, altered or duplicated. A missed goal does not affect it, because
 the figures depend on the machine and its load.`
@@ -42,9 +44,11 @@ func (c *gateCmd) Validate() error {
 // Candidate names in the gate command.
 const (
 	nodeDefault   = "default"
-	nodeSync      = "sync"
+	nodeFlush     = "flush"
 	nodeLong      = "default x10" // runs longFactor times the jobs
 	jetStreamName = "jetstream"
+	// jetStreamSync is that peer with --sync, which acknowledges a job once it is on disk, as a node does by default.
+	jetStreamSync = "jetstream sync"
 )
 
 // longFactor is large enough to reveal a cost per job that grows with the number of stored jobs.
@@ -78,13 +82,19 @@ func (c *gateCmd) compare(ctx context.Context, dir string, s commandline.Streams
 	env := c.env()
 	env[trustedCertificates] = http2.certificate
 	node, relay := nodeCandidate(nodeDefault, nodeSetup{durability: durabilityDefault, env: env}), relayCandidate(env)
-	synced := nodeCandidate(nodeSync, nodeSetup{durability: durabilitySync, env: env})
-	all := []candidate{relay, node, synced}
+	flushed := nodeCandidate(nodeFlush, nodeSetup{durability: durabilityFlush, env: env})
+	all := []candidate{relay, node, flushed}
 	if c.Long {
 		all = append(all, candidate{name: nodeLong, start: node.start, jobs: longFactor * c.Jobs})
 	}
 	if all, err = c.withPeers(all, env); err != nil {
 		return err
+	}
+	if path, found := c.Peer[jetStreamName]; found {
+		path, _ = filepath.Abs(path) // withPeers has checked it
+		all = append(all, candidate{name: jetStreamSync, start: func(ctx context.Context, r rig) (*dispatcher, error) {
+			return r.startProgram(ctx, jetStreamName, path, env, "--sync")
+		}})
 	}
 	if rep.Closed, err = c.series(ctx, all, plain, s); err != nil {
 		return err
@@ -94,7 +104,7 @@ func (c *gateCmd) compare(ctx context.Context, dir string, s commandline.Streams
 	}
 	if c.Long {
 		plain.Rate, plain.Jobs = 1000, min(5000, c.Jobs)
-		if rep.Open, err = c.series(ctx, []candidate{relay, node, synced}, plain, s); err != nil {
+		if rep.Open, err = c.series(ctx, []candidate{relay, node, flushed}, plain, s); err != nil {
 			return err
 		}
 	}

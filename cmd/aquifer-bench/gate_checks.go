@@ -11,10 +11,11 @@ func checks(rep gateReport) []check {
 		mode, baseline, figure string
 		least                  float64
 	}{
-		{rep.Closed, nodeDefault, jetStreamName, "jobs/s to the JetStream peer's", 1},
+		{rep.Closed, nodeDefault, jetStreamSync, "jobs/s to those of JetStream with sync_interval: always", 2},
+		{rep.Closed, nodeFlush, jetStreamName, "jobs/s to the JetStream peer's", 1},
 		{rep.Closed, nodeDefault, relayName, "jobs/s to the relay's", 0.95},
 		{rep.HTTP2, nodeDefault, relayName, "jobs/s to the relay's, with HTTP/2", 0.85},
-		{rep.Closed, nodeSync, nodeDefault, "jobs/s to the default mode's", 0.8},
+		{rep.Closed, nodeDefault, nodeFlush, "jobs/s to the flush mode's", 0.8},
 	} {
 		if ratio, ran := findSummary(goal.series, goal.mode).Ratios[goal.baseline]; ran {
 			list = append(list, atLeast(goal.mode, goal.figure, ratio.Median, goal.least))

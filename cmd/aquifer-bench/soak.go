@@ -17,7 +17,7 @@ import (
 // soakCmd runs a node for a long time, with restarts, and checks that its resource use does not grow.
 type soakCmd struct {
 	nodeOptions
-	Durability durability    `help:"Durability mode of the node: default or sync." enum:"default,sync" default:"default"`
+	Durability durability    `help:"Durability mode of the node: default or flush." enum:"default,flush" default:"default"`
 	Duration   time.Duration `help:"Length of the test." default:"10m"`
 	Fraction   float64       `help:"Load as a fraction of the maximum throughput, which is measured first." default:"0.5"`
 	Rate       float64       `help:"Jobs per second, instead of --fraction."`

@@ -19,15 +19,15 @@ import (
 	"github.com/aquifer-fleet/aquifer/cmd/commandline"
 )
 
-// durabilitySync is the mode in which a job is synced to disk before it is acknowledged.
-const durabilitySync = "sync"
+// durabilityFlush is the mode in which a job is acknowledged before it is synced to disk.
+const durabilityFlush = "flush"
 
 // chaosCmd runs fault scenarios against a cluster under load.
 type chaosCmd struct {
 	Node       string            `help:"The aquifer binary under test." default:"./bin/aquifer" type:"path"`
 	Only       []string          `help:"Scenarios to run; all if empty." placeholder:"NAME,..."`
 	Provider   []string          `help:"Cluster membership providers to test." default:"static,gossip,valkey" enum:"static,gossip,valkey"`
-	Durability string            `help:"Durability mode: with flush, an acknowledged job survives a process crash; with sync, it is on disk." default:"flush" enum:"flush,sync"`
+	Durability string            `help:"Durability mode: with flush, an acknowledged job survives a process crash; with sync, it is on disk." default:"sync" enum:"flush,sync"`
 	Short      bool              `help:"Skip scenarios that resemble others."`
 	Seconds    int               `help:"Minimum seconds of load in each scenario." default:"20"`
 	Rate       float64           `help:"Jobs a second." default:"40"`

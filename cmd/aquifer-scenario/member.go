@@ -86,8 +86,8 @@ func (m *member) setDefaults(durability string) {
 		"AQUIFER_CLUSTER_SELF_ADDR":        "http://" + m.peers,
 		"AQUIFER_PEER_SECRET":              "a secret of the chaos program",
 	})
-	if durability == durabilitySync {
-		m.Env["AQUIFER_PEBBLE_FLUSH_INTERVAL_MS"] = "0"
+	if durability == durabilityFlush {
+		m.Env["AQUIFER_PEBBLE_FLUSH_INTERVAL_MS"] = "100"
 	}
 }
 

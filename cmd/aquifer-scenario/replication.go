@@ -55,7 +55,7 @@ func (c *roundFlags) run(ctx context.Context, rounds []round, rate float64, s co
 	// All connections pass through this process. On a busy machine, it needs more threads than cores to keep up with the nodes.
 	runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0), 2*c.Parallel))
 	debug.SetGCPercent(1000) // the proxies allocate a buffer for each read, and the heap is small
-	chaos := chaosCmd{Node: c.Node, Durability: "flush", Rate: rate, Users: 60, Parallel: c.Parallel, Env: c.Env, Dir: c.Dir, Keep: c.Keep}
+	chaos := chaosCmd{Node: c.Node, Durability: "sync", Rate: rate, Users: 60, Parallel: c.Parallel, Env: c.Env, Dir: c.Dir, Keep: c.Keep}
 	return chaos.runRounds(ctx, rounds, s)
 }
 

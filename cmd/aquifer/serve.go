@@ -129,7 +129,7 @@ them. Often used:
   PORT                             port of the API (8080)
   DB_PATH                          directory of the store (aquifer.db)
   CONFIG_PATH                      YAML file with routes and the limits of each target
-  AQUIFER_PEBBLE_FLUSH_INTERVAL_MS writes that a power failure may lose, in ms (100); 0 loses none
+  AQUIFER_PEBBLE_FLUSH_INTERVAL_MS acknowledged jobs that a power failure may lose, in ms (0)
   AQUIFER_SHUTDOWN_TIMEOUT_SECONDS time limit of a graceful shutdown (30)
   AQUIFER_LOG, AQUIFER_LOG_LEVEL   log format (auto, json, text) and level
 

@@ -31,18 +31,19 @@ const (
 func main() {
 	listen := flag.String("listen", "127.0.0.1:8080", "host:port to listen on")
 	dir := flag.String("dir", ".", "directory of the file store")
+	syncAlways := flag.Bool("sync", false, "sync each write to disk, as with sync_interval: always")
 	flag.Parse()
 	debug.SetGCPercent(300)
-	if err := run(*listen, *dir); err != nil {
+	if err := run(*listen, *dir, *syncAlways); err != nil {
 		log.Fatal(err)
 	}
 }
 
 // run serves until SIGTERM or SIGINT.
-func run(listen, dir string) error {
+func run(listen, dir string, syncAlways bool) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
-	broker, err := server.NewServer(&server.Options{JetStream: true, StoreDir: dir, DontListen: true, NoSigs: true})
+	broker, err := server.NewServer(&server.Options{JetStream: true, StoreDir: dir, SyncAlways: syncAlways, DontListen: true, NoSigs: true})
 	if err != nil {
 		return fmt.Errorf("configure NATS: %w", err)
 	}
@@ -74,7 +75,7 @@ func run(listen, dir string) error {
 
 // subscribe creates the work queue and its consumer, and starts to pull jobs.
 func subscribe(ctx context.Context, js jetstream.JetStream) (jetstream.MessagesContext, error) {
-	// With the default persist mode, an acknowledged job survives a crash of the process, as it does in a node's default mode.
+	// With the default persist mode, an acknowledged job survives a crash of the process, as it does in a node's flush mode.
 	stream, err := js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
 		Name: "JOBS", Subjects: []string{subject},
 		Retention: jetstream.WorkQueuePolicy, Storage: jetstream.FileStorage, Duplicates: 24 * time.Hour,

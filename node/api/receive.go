@@ -72,7 +72,7 @@ func (h *handler) routeInRegions(
 		err = h.Regions.Accept(r.Context(), key.Hash(), func() { local(ctx) })
 	} else {
 		region := h.regionFor(r.Context(), s.Request)
-		if region != "" && bulk.TicketOf(ctx).Enter(bulk.Store) != nil { // the other region takes jobs in the order of their arrival
+		if region != "" && bulk.TicketOf(ctx).Enter(bulk.Enqueue) != nil { // the other region takes jobs in the order of their arrival
 			return nil, h.fail(w, r, bulk.ErrHeld)
 		}
 		remote, err = h.Regions.Route(w, forPeer(r, s.Request), redirect.Job{

@@ -341,6 +341,9 @@ func (in *Intake) acceptJob(ctx context.Context, s Submission, j *job.Job) (_ Re
 	}
 	done, stored, err := in.insertUnique(ctx, held, s)
 	in.resolveClaim(ctx, j, stored, err)
+	if stored {
+		_ = ticket.Enter(bulk.Enqueue) // the error needs an earlier job that failed after its insert, and so runs too
+	}
 	direct := stored && in.startOrEnqueue(ctx, s, held, place, done.Entry)
 	if stored && !direct && !j.DirectOnly {
 		in.Keep(j)

@@ -150,6 +150,11 @@ func (s *Store) commit(ctx context.Context, c *change) (job.Order, error) {
 	if err := s.committer.submit(ctx, c); err != nil {
 		return 0, s.abort(c, err)
 	}
+	return s.await(ctx, c)
+}
+
+// await is the second half of commit, for a change that has been submitted.
+func (s *Store) await(ctx context.Context, c *change) (job.Order, error) {
 	if ctx.Done() == nil { // the usual case, in which a receive costs half as much as a select
 		return s.result(c, <-c.done)
 	}

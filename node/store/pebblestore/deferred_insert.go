@@ -20,7 +20,7 @@ const deferFor = time.Second
 
 // mayDefer reports whether the insert of a job with an open attempt can be deferred. The ordinary path reports a store's errors.
 func (s *Store) mayDefer(j *job.Job, d store.Durability) bool {
-	return j.EndsWithClient() && s.effectiveDurability(d) == store.Flush && !s.volume.full() && s.volume.failure() == nil && !s.isClosing()
+	return j.EndsWithClient() && s.effectiveDurability(j, d) == store.Flush && !s.volume.full() && s.volume.failure() == nil && !s.isClosing()
 }
 
 // deferInsert adds a job and its open first attempt to memory only.

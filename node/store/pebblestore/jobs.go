@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
@@ -47,7 +48,7 @@ func (s *Store) add(ctx context.Context, j *job.Job, at start, d store.Durabilit
 			if err != nil {
 				return store.Inserted{}, err
 			}
-			got := s.effectiveDurability(d)
+			got := s.effectiveDurability(j, d)
 			if got == store.Sync && !s.wal.syncMode { // the existing job may not be synced yet
 				err = s.Sync(ctx)
 			}
@@ -59,9 +60,14 @@ func (s *Store) add(ctx context.Context, j *job.Job, at start, d store.Durabilit
 	if err != nil {
 		return store.Inserted{}, err
 	}
-	got := s.effectiveDurability(d)
+	got := s.effectiveDurability(j, d)
 	c.durable = got == store.Sync
-	entry.Order, err = s.commit(ctx, c)
+	if err := s.committer.submit(ctx, c); err != nil {
+		return store.Inserted{}, s.abort(c, err)
+	}
+	// Only a failure of the whole store can now reject the job, so the next job of a bulk request cannot leave a gap.
+	bulk.TicketOf(ctx).Leave(bulk.Store)
+	entry.Order, err = s.await(ctx, c)
 	s.reclaimer.inserted.Store(true)
 	return store.Inserted{Entry: entry, Durability: got}, err
 }
@@ -69,9 +75,10 @@ func (s *Store) add(ctx context.Context, j *job.Job, at start, d store.Durabilit
 // indexesKey reports whether a new job enters the index of idempotency keys. No request can repeat the random key of an attached job.
 func indexesKey(j *job.Job) bool { return j.RedriveOf.IsZero() && !j.Request.Attached }
 
-// effectiveDurability returns the durability that the store provides to a caller that requests d.
-func (s *Store) effectiveDurability(d store.Durability) store.Durability {
-	if s.wal.syncMode || d == store.Sync {
+// effectiveDurability returns the durability that the store provides to a caller that requests d. A restart
+// cancels a job that ends with its client, so a sync would protect nothing.
+func (s *Store) effectiveDurability(j *job.Job, d store.Durability) store.Durability {
+	if s.wal.syncMode && !j.EndsWithClient() || d == store.Sync {
 		return store.Sync
 	}
 	return store.Flush

@@ -40,7 +40,7 @@ type walSyncer struct {
 }
 
 // syncModeInterval is the longest time in sync mode that a write stays unsynced if no caller waits for a sync.
-const syncModeInterval = 5 * time.Millisecond
+const syncModeInterval = 100 * time.Millisecond
 
 func newWALSyncer(o Options) *walSyncer {
 	l := &walSyncer{
@@ -309,17 +309,20 @@ func (l *walSyncer) lag(now time.Time) time.Duration {
 }
 
 // diskLag returns the part of lag that the disk caused. The wait before a sync starts counts as at most one interval, because a
-// longer wait means that the process was suspended.
+// longer wait means that the process was suspended. In sync mode it does not count, because no acknowledged job waits then.
 func (l *walSyncer) diskLag(now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var lag time.Duration
+	var lag, longestWait time.Duration
+	if !l.syncMode {
+		longestWait = l.interval
+	}
 	for f := range l.dirty {
 		if !f.dirtySince.IsZero() {
-			lag = max(lag, min(now.Sub(f.dirtySince), l.interval))
+			lag = max(lag, min(now.Sub(f.dirtySince), longestWait))
 		}
 		if !f.syncingSince.IsZero() {
-			lag = max(lag, now.Sub(f.syncStart)+min(f.syncStart.Sub(f.syncingSince), l.interval))
+			lag = max(lag, now.Sub(f.syncStart)+min(f.syncStart.Sub(f.syncingSince), longestWait))
 		}
 	}
 	return lag

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/listing"
@@ -39,10 +40,10 @@ func (s *Store) InsertDelayed(ctx context.Context, j *job.Job, dueAt int64, d st
 
 func (s *Store) insert(ctx context.Context, r record, d store.Durability) (store.Inserted, error) {
 	durability := store.Flush
-	if s.syncMode() || d == store.Sync {
+	if s.syncMode() && !r.job.EndsWithClient() || d == store.Sync { // a restart cancels a job that ends with its client
 		durability = store.Sync
 	}
-	return write(ctx, s, durability == store.Sync, func(db *database) (got store.Inserted, err error) {
+	got, err := write(ctx, s, false, func(db *database) (got store.Inserted, err error) {
 		got.Durability = durability
 		if got.Holder, err = db.rival(r.job); got.Holder != nil || err != nil {
 			return got, err
@@ -58,6 +59,16 @@ func (s *Store) insert(ctx context.Context, r record, d store.Durability) (store
 		got.Entry = job.Entry{Lane: r.job.Lane(), Order: r.State.Order, ID: r.job.ID}
 		return got, db.create(&r, r.job.RedriveOf.IsZero())
 	})
+	if err != nil {
+		return got, err
+	}
+	bulk.TicketOf(ctx).Leave(bulk.Store)
+	if durability == store.Sync {
+		if err := s.Sync(ctx); err != nil {
+			return store.Inserted{}, err
+		}
+	}
+	return got, nil
 }
 
 // rival returns the job that has j's idempotency key, or nil. A redrive takes no key and has no rival.

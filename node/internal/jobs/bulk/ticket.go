@@ -20,7 +20,8 @@ const (
 	Number                    // it gets its position in its order key
 	Admit                     // it counts against the backlog limit
 	Copy                      // its copy is queued for Valkey, so a crash leaves no gap in an order key
-	Store                     // it is stored and enqueued
+	Store                     // the store numbers it, and leaves the stage before its sync, which the jobs thus share
+	Enqueue                   // it joins its tenant queue
 )
 
 // ErrHeld rejects a job that would overtake an earlier one.
@@ -71,7 +72,7 @@ func (t *Ticket) Enter(s Stage) error {
 func (t *Ticket) Leave(s Stage) { t.leave(s, false) }
 
 // End leaves all stages. failed means that the client must send the job again.
-func (t *Ticket) End(failed bool) { t.leave(Store, failed) }
+func (t *Ticket) End(failed bool) { t.leave(Enqueue, failed) }
 
 func (t *Ticket) leave(s Stage, failed bool) {
 	if t == nil {
@@ -95,7 +96,7 @@ func (t *Ticket) leave(s Stage, failed bool) {
 
 // FollowsPending reports whether an earlier job with the same order key is still being submitted.
 func (t *Ticket) FollowsPending() bool {
-	return t.follows(func(earlier *Ticket) bool { return earlier.left < Store })
+	return t.follows(func(earlier *Ticket) bool { return earlier.left < Enqueue })
 }
 
 func (t *Ticket) follows(matches func(earlier *Ticket) bool) bool {

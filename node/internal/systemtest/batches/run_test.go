@@ -36,7 +36,7 @@ func TestBatchContinuesAfterACrash(t *testing.T) {
 				}
 				c.WantEchoes(id, 300)
 				wantAtMostRequests(s, 300+3*4)
-			}, fixture.LocalBatches, fixture.Takes(100, 4), fixture.Synced)
+			}, fixture.LocalBatches, fixture.Takes(100, 4))
 		})
 	}
 }

@@ -56,7 +56,7 @@ func TestLedgerSurvivesAFailingSink(t *testing.T) {
 				if got := s.ReportedKeys(sink); got[before] != id {
 					t.Errorf("got %v", got)
 				}
-			}, fixture.DrainModeTo("http://sink.test/"), fixture.Synced)
+			}, fixture.DrainModeTo("http://sink.test/"))
 		})
 	}
 }

@@ -163,5 +163,5 @@ func TestSlowBackgroundSyncIsNoStallForAMinute(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		s.StartViaRequest("GET", "/ready", "").Want(t, 503, "the disk has stalled")
 		s.StartViaRequest("POST", "/jobs", fixture.CallOf(s.Submission())).Want(t, 503, "disk_stalled")
-	})
+	}, fixture.Flushed)
 }

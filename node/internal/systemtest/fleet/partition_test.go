@@ -66,7 +66,7 @@ func TestClusterSurvivesAPartition(t *testing.T) {
 func TestNodeWithADuplicateIDStaysOut(t *testing.T) {
 	fixture.RunCluster(t, "gossip", 3, func(t *testing.T, r *fixture.Cluster) {
 		first := r.Nodes[1]
-		second := r.NewNode("second", fixture.Takes(100, 10), fixture.Synced)
+		second := r.NewNode("second", fixture.Takes(100, 10))
 		r.Enroll(second, first.Name)
 		second.Start()
 		<-time.After(time.Minute)

@@ -183,7 +183,7 @@ func TestSharedRateHoldsUnderFaultsAndMovingDemand(t *testing.T) {
 func injectFault(r *fixture.Cluster, round int, n *nodetest.Node, pause func()) {
 	switch {
 	case round == 6 && r.Provider == "gossip":
-		joiner := r.NewNode("node-3", fixture.Shares(30, 30), fixture.Synced)
+		joiner := r.NewNode("node-3", fixture.Shares(30, 30))
 		joiner.KeepsWork = true
 		r.Nodes = append(r.Nodes, joiner)
 		r.Enroll(joiner, joiner.Name)

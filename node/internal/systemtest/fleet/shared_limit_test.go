@@ -59,7 +59,7 @@ func TestSharedLimitHoldsWhileMembershipChanges(t *testing.T) {
 			t.Errorf("the node that is back made %d calls in 20 s", calls)
 		}
 
-		d := r.NewNode("node-3", fixture.Shares(30, 30), fixture.Synced)
+		d := r.NewNode("node-3", fixture.Shares(30, 30))
 		r.Nodes = append(r.Nodes, d)
 		r.Enroll(d, d.Name)
 		d.Start()

@@ -164,7 +164,7 @@ func TestCancelIsNotAcknowledgedUnlessStored(t *testing.T) {
 		if err := s.Node.Fallen(); err == nil {
 			t.Error("the node stopped without an error")
 		}
-	}, fixture.Synced)
+	})
 }
 
 func TestConcurrentCancelsThroughOtherNodes(t *testing.T) {

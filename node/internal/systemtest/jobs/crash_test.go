@@ -20,7 +20,7 @@ import (
 
 // modes returns the configurations of the two durability modes.
 func modes() map[string]func(*node.Config) {
-	return map[string]func(*node.Config){"flush": func(*node.Config) {}, "sync": fixture.Synced}
+	return map[string]func(*node.Config){"flush": fixture.Flushed, "sync": fixture.Defaults}
 }
 
 // steps counts the node's disk operations and network traffic, and kills the node before the nth step.
@@ -262,8 +262,8 @@ func TestJobsSurviveRepeatedCrashes(t *testing.T) {
 		edit func(*node.Config)
 		by   []nodetest.Death
 	}{
-		"flush": {fixture.Takes(20, 3), fixture.Deaths()[:1]},
-		"sync":  {func(c *node.Config) { fixture.Takes(20, 3)(c); fixture.Synced(c) }, fixture.Deaths()},
+		"flush": {func(c *node.Config) { fixture.Takes(20, 3)(c); fixture.Flushed(c) }, fixture.Deaths()[:1]},
+		"sync":  {fixture.Takes(20, 3), fixture.Deaths()},
 	} {
 		for seed := range uint64(2) {
 			t.Run(fmt.Sprint(mode, ", seed ", seed), func(t *testing.T) {

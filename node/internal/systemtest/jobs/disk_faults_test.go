@@ -176,7 +176,7 @@ func TestStuckDiskClosesTheIntake(t *testing.T) {
 		fixture.WantStory(t, s.Settled(before), "completed 200: 200; delivered after 1")
 		s.Node.Disk.Stick(false)
 		reopens(s, 5*time.Second)
-	})
+	}, fixture.Flushed)
 }
 
 // A node whose disk fails exits with an error that names the cause. Once the disk is repaired, the next process has every
@@ -186,9 +186,9 @@ func TestBrokenDiskStopsTheNode(t *testing.T) {
 		writes, syncs error
 		edit          func(*node.Config)
 	}{
-		"writes fail, flush": {syscall.EIO, syscall.EIO, fixture.Takes(2, 1)},
-		"writes fail, sync":  {syscall.EIO, nil, fixture.Synced},
-		"syncs fail, sync":   {nil, syscall.EIO, fixture.Synced},
+		"writes fail, flush": {syscall.EIO, syscall.EIO, fixture.Flushed},
+		"writes fail, sync":  {syscall.EIO, nil, fixture.Defaults},
+		"syncs fail, sync":   {nil, syscall.EIO, fixture.Defaults},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fixture.Play(t, func(t *testing.T, s *fixture.Stage) {

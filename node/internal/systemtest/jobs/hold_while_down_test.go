@@ -87,7 +87,7 @@ func TestHeldJobsWaitThroughARestartAndStartGently(t *testing.T) {
 				t.Fatalf("a job went %q", fixture.Story(j))
 			}
 		}
-	}, fixture.Takes(1000, 100), fixture.Synced, fixture.HoldsFor(5*time.Minute))
+	}, fixture.Takes(1000, 100), fixture.HoldsFor(5*time.Minute))
 }
 
 func TestWorkFailsAfterTheHoldAndLaterWorkIsHeldAgain(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 
 // Fifty concurrent submissions with one key create one job.
 func TestConcurrentSubmissionsCreateOneJob(t *testing.T) {
-	for name, mode := range map[string]func(*node.Config){"flush": fixture.Takes(2, 1), "sync": fixture.Synced} {
+	for name, mode := range map[string]func(*node.Config){"flush": fixture.Flushed, "sync": fixture.Defaults} {
 		t.Run(name, func(t *testing.T) {
 			fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 				var all sync.WaitGroup

@@ -46,7 +46,7 @@ func TestOverrideAppliesAfterItsClientDisconnects(t *testing.T) {
 				return o != nil && o.RPS == float64(70+round)
 			})
 		}
-	}, fixture.Synced)
+	})
 }
 
 // A paused target gets no requests until it is resumed, even across a restart.
@@ -81,7 +81,7 @@ func TestPausedTargetGetsNoRequests(t *testing.T) {
 				if got := s.TargetView(); got.State != "running" || got.Ordered != nil {
 					t.Errorf("shown as %+v", got)
 				}
-			}, fixture.Synced)
+			})
 		})
 	}
 }
@@ -165,7 +165,7 @@ func TestOverrideIsListedWithoutATarget(t *testing.T) {
 		if status, answer := s.Ask(http.MethodGet, "/targets/never.test", ""); status != 404 {
 			t.Errorf("without an override: %d %s", status, answer)
 		}
-	}, fixture.Takes(10, 4), fixture.Synced)
+	}, fixture.Takes(10, 4))
 }
 
 // An invalid override is rejected with a message that says what is valid.

@@ -28,7 +28,7 @@ func bodies(s *fixture.Stage) string {
 
 func TestPrioritiesSurviveARestartWithABacklogOnDisk(t *testing.T) {
 	t.Parallel()
-	for _, edit := range []func(*node.Config){fixture.Synced, fixture.OnSQLite(t), func(c *node.Config) { c.Pacing.AccountQueue = "off" }} {
+	for _, edit := range []func(*node.Config){fixture.Defaults, fixture.OnSQLite(t), func(c *node.Config) { c.Pacing.AccountQueue = "off" }} {
 		fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 			s.Target.Reply(nodetest.Text("done").Late(time.Second))
 			if _, err := s.Node.Client().PauseTarget(t.Context(), "target.test"); err != nil {

@@ -83,7 +83,7 @@ POST /jobs @one
 				if got, want := s.Target.Requests()[0].Header.Get("Traceparent"), c.named("attempt")[0].traceparent(); got != want {
 					t.Errorf("the interrupted attempt sent %s, but its span is %s", got, want)
 				}
-			}, traced, fixture.Synced)
+			}, traced)
 		})
 	}
 }

@@ -34,7 +34,7 @@ func TestCrashBeforeRecordingRepeatsTheWebhook(t *testing.T) {
 				s.Target.Reply(nodetest.Text("result \xff").Late(time.Second)) // so that the client gets its response first
 				s.Receiver.Answer(func(r nodetest.Request) nodetest.Reply {
 					if r.N == 1 {
-						<-time.After(10 * time.Millisecond)
+						<-time.After(110 * time.Millisecond) // progress reaches the disk within 100 ms
 						s.Node.Kill(by)
 					}
 					return nodetest.Status(200)
@@ -51,7 +51,7 @@ func TestCrashBeforeRecordingRepeatsTheWebhook(t *testing.T) {
 				if n := len(s.Target.Requests()); n != 1 {
 					t.Errorf("the target saw %d requests", n)
 				}
-			}, fixture.Synced)
+			})
 		})
 	}
 }
@@ -77,7 +77,7 @@ func TestPowerCutMayRerunAFinishedJob(t *testing.T) {
 		if n := len(s.Target.Requests()); n != 2 {
 			t.Errorf("the target saw %d requests", n)
 		}
-	}, fixture.Synced)
+	})
 }
 
 // The receiver's response decides whether and when the webhook is retried.

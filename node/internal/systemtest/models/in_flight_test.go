@@ -19,7 +19,7 @@ func TestCallIsNotInFlightWhileItsResultIsStored(t *testing.T) {
 		s.WantInFlight(0, 0)
 		s.Node.Disk.Stick(false)
 		call.Want(t, 200, "done")
-	}, fixture.DefaultRoute, fixture.Synced)
+	}, fixture.DefaultRoute)
 }
 
 func TestRoutesCountRequestsInFlightAndNotClients(t *testing.T) {

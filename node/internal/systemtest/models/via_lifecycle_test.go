@@ -97,7 +97,7 @@ func TestViaRestartCancelsTheJobsOfWaitingClients(t *testing.T) {
 		}
 		s.Node.WaitIdle()
 		s.WantTargetRequests(2)
-	}, fixture.Route(0), fixture.Takes(1, 1), fixture.Synced)
+	}, fixture.Route(0), fixture.Takes(1, 1))
 }
 
 // The worker is the only guard for the jobs of a route that no longer exists.
@@ -113,7 +113,7 @@ func TestViaNeverSendsAnAttachedJobWithoutItsClient(t *testing.T) {
 		s.Node.WaitIdle()
 		s.WantTargetRequests(1)
 		s.WantJobs("failed cancelled, failed cancelled")
-	}, fixture.Route(0), fixture.Synced)
+	}, fixture.Route(0))
 }
 
 func TestViaShutdownRejectsWaitingRequestsAndFinishesTheOthers(t *testing.T) {

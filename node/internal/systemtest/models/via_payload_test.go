@@ -32,7 +32,6 @@ func checkPayloadOnDisk(t *testing.T, s *fixture.Stage, backend string) {
 	cfg.Listen, cfg.StoreBackend, cfg.DBPath, cfg.MemoryLimitMB = ":80", backend, filepath.Join(dir, "aquifer.db"), 0
 	cfg.Auth.TrustedNetworks = []string{"0.0.0.0/0"}
 	fixture.Route(0)(&cfg)
-	fixture.Synced(&cfg)
 	s.Node.Stop() // the embedded node takes its address
 	process := s.Node.Machine.Process()
 	n, err := node.New(cfg, node.Deps{Listen: process.Listen, Dial: process.Dial, LookupIP: s.Net.LookupIP})
@@ -67,7 +66,7 @@ func checkPayloadOnDisk(t *testing.T, s *fixture.Stage, backend string) {
 }
 
 func TestViaRedrivesAFailedCallButNoCompletedOne(t *testing.T) {
-	for name, backend := range map[string]func(*node.Config){"pebble": fixture.Synced, "sqlite": fixture.OnSQLite(t)} {
+	for name, backend := range map[string]func(*node.Config){"pebble": fixture.Defaults, "sqlite": fixture.OnSQLite(t)} {
 		t.Run(name, func(t *testing.T) {
 			fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 				s.Target.Reply(nodetest.Reset(), nodetest.Text("done"))
@@ -101,7 +100,7 @@ func TestViaDoesNotRedriveACallThatACrashEnded(t *testing.T) {
 			t.Errorf("the redrive by filter gave %+v, %v", page, err)
 		}
 		s.WantMarkedRequests(1)
-	}, fixture.Route(0), fixture.Synced)
+	}, fixture.Route(0))
 }
 
 func TestViaRecordOutlivesItsNodeWithoutThePayload(t *testing.T) {

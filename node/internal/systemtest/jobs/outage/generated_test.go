@@ -91,7 +91,7 @@ func (in incident) run(t *testing.T, edit ...func(*node.Config)) (lost, sends in
 	if in.defaultPace {
 		pace = fixture.Takes(2, 1)
 	}
-	edit = append(edit, pace, fixture.Synced, keepForADay, func(c *node.Config) { c.FailedTTLSeconds = 86400 })
+	edit = append(edit, pace, keepForADay, func(c *node.Config) { c.FailedTTLSeconds = 86400 })
 	if in.nodes == 1 {
 		fixture.Play(t, func(_ *testing.T, s *fixture.Stage) { lost, sends = in.play(s, s.Node) }, edit...)
 	} else {

@@ -49,7 +49,7 @@ func play(t *testing.T, scene func(*testing.T, *fixture.Stage), edit ...func(*no
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		s.Settled(s.Submit())
 		scene(t, s)
-	}, append([]func(*node.Config){fixture.Takes(50, 10), fixture.Synced, keepForADay}, edit...)...)
+	}, append([]func(*node.Config){fixture.Takes(50, 10), keepForADay}, edit...)...)
 }
 
 func submit(s *fixture.Stage, jobs, users int) (ids []string) {
