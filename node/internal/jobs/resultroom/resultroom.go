@@ -51,7 +51,9 @@ type Guard struct {
 	writing atomic.Int64 // the space that Reserve has promised
 	// fewResults is set if the disk is short of space for another reason. Stopping jobs would then free none.
 	fewResults atomic.Bool
-	stopLog    ratelog.Limiter
+	// starved is set once a result has not fit. Jobs then stop whatever fills the disk, or they would lose theirs too.
+	starved atomic.Bool
+	stopLog ratelog.Limiter
 
 	mu       sync.Mutex    // guards the fields below
 	passed   chan struct{} // closed at the end of the next pass
@@ -81,13 +83,13 @@ func (g *Guard) lacking() int64 {
 	return max(bytes, 0)
 }
 
-// Stopped reports whether no job may start, because results fill the disk.
+// Stopped reports whether no job may start, because its result might not fit.
 func (g *Guard) Stopped() bool {
 	if g == nil || g.lacking() == 0 {
 		return false
 	}
 	chans.Notify(g.wake)
-	return !g.fewResults.Load()
+	return !g.fewResults.Load() || g.starved.Load()
 }
 
 // MayStart reports whether a job may start. It waits briefly before it returns false, so the caller can ask again at once.
@@ -107,6 +109,7 @@ func (g *Guard) Reserve(ctx context.Context, bytes int) bool {
 			return true
 		}
 		g.Release(bytes)
+		g.starved.Store(true)
 		chans.Notify(g.wake)
 		if time.Now().After(end) || !ctxtime.Sleep(ctx, admit.SampleAge) {
 			return false
@@ -183,9 +186,12 @@ func (g *Guard) pass(ctx context.Context) (int, error) {
 		stopped = err == nil && results >= startRoom(r)/2
 	}
 	g.fewResults.Store(lacking > 0 && !stopped)
-	if stopped {
+	if r.Free+g.reusable() >= 2*deliveryRoom(r.Volume) {
+		g.starved.Store(false)
+	}
+	if stopped || g.starved.Load() {
 		if _, ok := g.stopLog.Allow(time.Minute); ok {
-			g.Logger.Warn("results fill the disk; jobs wait until some are delivered or expire", "free_bytes", r.Free)
+			g.Logger.Warn("no disk space for results; jobs wait until there is", "free_bytes", r.Free)
 		}
 	}
 	if limit := g.Gate.View().DBMaxBytes; limit > 0 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
 	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
@@ -67,6 +68,24 @@ func TestResultIsKeptWhole(t *testing.T) {
 			j, err := s.Node.Client().Peek(t.Context(), id)
 			if err != nil || !j.Result.BodyTruncated || len(j.Result.Body) > 64<<10 {
 				t.Errorf("Peek returned more than the start, or %v", err)
+			}
+		}
+	})
+}
+
+// The clients of MCP and A2A drop their connection at a message that is too large.
+func TestAgentGetsAWholeResultOnlyIfItFits(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		for size, want := range map[int]int{512 << 10: 512 << 10, 2 << 20: 64 << 10} {
+			s.Target.Reply(nodetest.Text(incompressible(size)))
+			id := s.Ended(s.Submit(fixture.NoWebhook)).JobID
+			j, err := agentrpc.Get(t.Context(), s.Node.Client(), id, agentrpc.MaxEventBytes)
+			if err != nil || len(j.Result.Body) != want || j.Result.BodyTruncated != (want < size) {
+				t.Errorf("a read has %d of %d bytes, %v", len(j.Result.Body), size, err)
+			}
+			o, err := agentrpc.Wait(t.Context(), s.Node.Client(), id, agentrpc.MaxEventBytes, func(any) {})
+			if err != nil || len(*o.Body) != want || o.BodyTruncated != (want < size) {
+				t.Errorf("a wait has %d of %d bytes, %v", len(*o.Body), size, err)
 			}
 		}
 	})
@@ -185,5 +204,22 @@ func TestResultWithoutRoomFailsItsJobWhichIsNotRunAgain(t *testing.T) {
 		if _, text := s.Ask(http.MethodPost, "/jobs/redrive?reason=result_lost", ""); !strings.Contains(text, first.JobID) {
 			t.Errorf("a redrive that names the reason got %s", text)
 		}
+	})
+}
+
+func TestJobsWaitOnceAResultHasNotFit(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		body := incompressible(1 << 20)
+		s.Target.Reply(nodetest.Text(body).Late(time.Second))
+		s.Submit(fixture.NoWebhook)
+		second := s.Submit(fixture.NoWebhook, fixture.DelayedBy(10*time.Second))
+		s.Node.MayFail = true                          // compactions lack space
+		s.Node.Disk.Resize(s.Node.Disk.Used() + 2<<20) // as if another program had filled it
+		time.Sleep(5 * time.Minute)
+		if s.Calls() != 1 {
+			t.Errorf("%d jobs have started", s.Calls())
+		}
+		s.Node.Disk.Resize(1 << 30)
+		wantWhole(s, s.Ended(second).JobID, body)
 	})
 }
