@@ -85,9 +85,16 @@ func (r *Region) claim(ctx context.Context, key job.Key, id job.ID, attempt time
 	if r == nil || !r.cfg.Claims {
 		return nil, nil
 	}
+	if holder := r.findMirror(ctx, key); holder != nil {
+		r.metrics.claims.WithLabelValues(duplicate).Inc()
+		return holder, nil
+	}
 	c := r.newClaim(key, id, attempt, careful)
 	for limit := time.Now().Add(contentionWait); ; {
 		text, err := r.sendClaim(ctx, c, careful)
+		if err == nil && r.evictMirror(ctx, key, text) {
+			text, err = r.sendClaim(ctx, c, careful)
+		}
 		holder, wait := r.holderOf(text, key)
 		switch {
 		case holder != nil:
@@ -115,8 +122,10 @@ func (r *Region) Find(ctx context.Context, key job.Key) *Holder {
 	if err != nil {
 		return nil
 	}
-	holder, _ := r.holderOf(text, key)
-	return holder
+	if holder, _ := r.holderOf(text, key); holder != nil {
+		return holder
+	}
+	return r.findMirror(ctx, key)
 }
 
 // holderOf decodes the value at a key. It returns the job that owns the key, or wait == true if another node has claimed the key.
@@ -145,6 +154,11 @@ func (r *Region) Abandon(ctx context.Context, key job.Key, id job.ID) {
 	}
 	// Release the claim even if the client has disconnected.
 	_, err := link.Do(context.WithoutCancel(ctx), r.foreground, func(ctx context.Context, c valkey.Client) (int64, error) {
+		if mirror := mirrorOf(r.key(key), r.cfg.Prefix); mirror != "" {
+			if err := r.abandon.Exec(ctx, c, []string{mirror}, []string{id.String()}).Error(); err != nil {
+				return 0, err
+			}
+		}
 		return r.abandon.Exec(ctx, c, []string{r.key(key)}, []string{id.String()}).AsInt64()
 	})
 	if err != nil {

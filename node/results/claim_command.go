@@ -35,7 +35,7 @@ func (r *Region) newClaim(key job.Key, id job.ID, attempt time.Duration, careful
 // ClaimOrFail if PrepareClaim returns false or the write does not succeed.
 func (r *Region) PrepareClaim(key job.Key, id job.ID, attempt time.Duration) (earlycopy.Claim, bool) {
 	now := time.Now()
-	if r == nil || !r.cfg.Claims || r.health.recovering(now) {
+	if r == nil || !r.cfg.Claims || r.health.recovering(now) || isAmbiguous(key) {
 		return earlycopy.Claim{}, false
 	}
 	c := r.newClaim(key, id, attempt, r.health.careful(now))

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -66,8 +67,19 @@ func parseEntry(text string, key job.Key) (e entry, ok bool) {
 	return e, userMatches(e.User, key)
 }
 
-func (r *Region) key(k job.Key) string       { return r.cfg.Prefix + k.WireHash() }
-func (r *Region) resultKey(k job.Key) string { return r.cfg.ResultPrefix + k.WireHash() }
+func (r *Region) key(k job.Key) string       { return r.cfg.Prefix + nameOf(k) }
+func (r *Region) resultKey(k job.Key) string { return r.cfg.ResultPrefix + nameOf(k) }
+
+// nameOf returns the name of a key's values, without their prefix. No two keys have the same name.
+func nameOf(k job.Key) string {
+	if isAmbiguous(k) {
+		return k.WireHash() + ":" + userOf(k)
+	}
+	return k.WireHash()
+}
+
+// isAmbiguous reports whether a key has the wire hash of a key whose user ID is shorter. See mirror.go.
+func isAmbiguous(k job.Key) bool { return strings.Contains(k.UserID, ":") }
 
 // entryOf returns the entry for a stored job.
 func (r *Region) entryOf(j *job.Job, status job.Status) entry {

@@ -67,7 +67,8 @@ func (a keyedResult) keep(c valkey.Client, ttl time.Duration) valkey.Completed {
 const keepScript = `
 local text = redis.pcall('GET', KEYS[1])
 local ok, kept = pcall(cjson.decode, text)
-if not ok or type(kept) ~= 'table' or type(kept.job_id) ~= 'string' or kept.job_id < ARGV[1] then text = ARGV[2] end
+if not ok or type(kept) ~= 'table' or type(kept.job_id) ~= 'string' or kept.job_id < ARGV[1] then text = ARGV[2]
+elseif kept.user and kept.user ~= cjson.decode(ARGV[2]).user then text = ARGV[2] end
 redis.call('SET', KEYS[1], text, 'PX', ARGV[3])
 return 1
 `

@@ -47,6 +47,9 @@ func (r *Region) result(ctx context.Context, key job.Key) (string, error) {
 		return "", nil
 	}
 	text, err := r.get(ctx, r.resultKey(key))
+	if err == nil && text == "" && isAmbiguous(key) {
+		text, err = r.get(ctx, r.cfg.ResultPrefix+key.WireHash())
+	}
 	if err != nil || text == "" {
 		return "", err
 	}

@@ -236,7 +236,10 @@ func (r *Region) record(ctx context.Context, list []record) error {
 		if err := firstError(c.DoMulti(ctx, resultsOf(c, list)...)); err != nil {
 			return struct{}{}, err
 		}
-		return struct{}{}, r.writeEntries(ctx, c, list)
+		if err := r.writeEntries(ctx, c, list); err != nil {
+			return struct{}{}, err
+		}
+		return struct{}{}, firstError(c.DoMulti(ctx, r.mirrorsOf(c, list)...))
 	})
 	return err
 }
