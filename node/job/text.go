@@ -11,14 +11,18 @@ const EncodingBase64 = "base64"
 // Text encodes a body for a JSON string. It returns UTF-8 text unchanged, and anything else in standard base64 with the encoding
 // EncodingBase64. If cut is set, body is a prefix of a longer body, and an incomplete last character is left out of the text.
 func Text(body []byte, cut bool) (text, encoding string) {
-	whole := body
-	if cut {
-		whole = body[:len(body)-partialRuneLen(body)]
-	}
-	if utf8.Valid(whole) {
+	if whole, ok := AsText(body, cut); ok {
 		return string(whole), ""
 	}
 	return base64.StdEncoding.EncodeToString(body), EncodingBase64
+}
+
+// AsText returns the part of body that Text shows as text, without a copy. It reports false if Text uses base64.
+func AsText(body []byte, cut bool) (text []byte, ok bool) {
+	if cut {
+		body = body[:len(body)-partialRuneLen(body)]
+	}
+	return body, utf8.Valid(body)
 }
 
 // Shown is the JSON form of a response body, shared by the API, events and webhooks.

@@ -3,6 +3,7 @@ package webhook
 import (
 	"cmp"
 	"context"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"runtime/debug"
@@ -43,6 +44,8 @@ type Call struct {
 	Headers []job.Header // content type, delivery ID, attempt number and the job's webhook headers
 	Extra   []job.Header // from Turn.Headers
 	Body    []byte
+	// WriteBody, if it is not nil, writes a large body in place of Body. It may be called more than once.
+	WriteBody func(io.Writer) error
 	// Confined and PublicOnly are those of job.Request.
 	Confined, PublicOnly bool
 }
@@ -197,10 +200,9 @@ func (d *Deliverer) Abandon(ctx context.Context, id job.ID, cause any) {
 
 // prepare loads the job and builds the webhook request. A non-zero Outcome means that there is nothing to send.
 func (d *Deliverer) prepare(ctx context.Context, t Turn) (c Call, s job.Snapshot, o Outcome) {
-	var body []byte
 	o = d.persist(ctx, t.Entry.ID, "read", func() (err error) {
 		if s, err = d.snapshot(ctx, t); err == nil && s.Webhook.Phase() == job.WebhookPending {
-			body, err = d.body(ctx, s)
+			err = d.setBody(ctx, &c, s)
 		}
 		return err
 	})
@@ -218,7 +220,7 @@ func (d *Deliverer) prepare(ctx context.Context, t Turn) (c Call, s job.Snapshot
 	}
 	id, q := DeliveryID(s.Job.ID), &s.Job.Request
 	return Call{
-		URL: q.WebhookURL, ID: id, Headers: headers(id, s), Extra: t.Headers, Body: body,
+		URL: q.WebhookURL, ID: id, Headers: headers(id, s), Extra: t.Headers, Body: c.Body, WriteBody: c.WriteBody,
 		Confined: q.Confined, PublicOnly: q.PublicOnly,
 	}, s, 0
 }
@@ -230,21 +232,28 @@ func (d *Deliverer) snapshot(ctx context.Context, t Turn) (job.Snapshot, error) 
 	return d.Store.Get(context.WithoutCancel(ctx), t.Entry.ID)
 }
 
-// body returns the webhook body. The store may drop the complete response body once a delivery is settled. A redriven delivery then
-// contains only the retained prefix, marked as truncated.
-func (d *Deliverer) body(ctx context.Context, s job.Snapshot) ([]byte, error) {
-	r := s.State.Result
-	if r == nil || !r.Truncated {
-		return Body(s, nil)
+// streamedBytes is the size above which a response body is encoded as a stream.
+const streamedBytes = 256 << 10
+
+// setBody sets the body of c. The store may drop the complete response body once a delivery is settled. A redriven
+// delivery then contains only the retained prefix, marked as truncated.
+func (d *Deliverer) setBody(ctx context.Context, c *Call, s job.Snapshot) (err error) {
+	var payload []byte
+	if r := s.State.Result; r != nil && r.Truncated {
+		payload, err = d.Store.Payload(context.WithoutCancel(ctx), s.Job.ID)
+		switch {
+		case err != nil && !store.MovedOn(err):
+			return err
+		case err != nil || len(payload) <= len(r.Body): // the store has no more than s does
+			payload = nil
+		}
 	}
-	payload, err := d.Store.Payload(context.WithoutCancel(ctx), s.Job.ID)
-	switch {
-	case err != nil && !store.MovedOn(err):
-		return nil, err
-	case err != nil || len(payload) <= len(r.Body): // the store has no more than s does
-		payload = nil
+	if len(payload) > streamedBytes {
+		c.WriteBody = func(w io.Writer) error { return writeBody(w, s, payload) }
+		return nil
 	}
-	return Body(s, payload)
+	c.Body, err = Body(s, payload)
+	return err
 }
 
 // settle records the outcome of an attempt.

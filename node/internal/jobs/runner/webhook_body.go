@@ -1,11 +1,13 @@
 package runner
 
 import (
+	"bytes"
 	"context"
 	"io"
 
 	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
+	"github.com/aquifer-fleet/aquifer/node/webhook"
 )
 
 // outgoing is the body of one delivery attempt. A large one waits for its receiver in a file, and then needs no memory.
@@ -17,26 +19,64 @@ type outgoing struct {
 	memory []byte // if file is nil
 }
 
-// keep takes the body of the next request, and returns it in one of the two forms of dispatch.Call.
-func (o *outgoing) keep(body []byte) ([]byte, *io.SectionReader) {
+// take moves the body out of c.
+func (o *outgoing) take(c *webhook.Call) error {
+	body, write := c.Body, c.WriteBody
+	c.Body = nil // so that it can be collected once it is in a file
+	c.WriteBody = nil
+	if write == nil {
+		o.keep(body)
+		return nil
+	}
+	file, err := o.files.Store(nil)
+	if err == nil && write(file) == nil {
+		o.file = file
+		o.lease.End()
+		return nil
+	}
+	file.Release()
+	var size byteCount // without room on disk, the lease keeps its memory
+	if err := write(&size); err != nil {
+		return err
+	}
+	buffer := bytes.NewBuffer(make([]byte, 0, size))
+	err = write(buffer)
+	o.memory = buffer.Bytes()
+	return err
+}
+
+// byteCount is a writer that only counts.
+type byteCount int
+
+func (n *byteCount) Write(p []byte) (int, error) {
+	*n += byteCount(len(p))
+	return len(p), nil
+}
+
+// keep replaces the body.
+func (o *outgoing) keep(body []byte) {
 	o.file.Release()
 	o.file = nil
+	o.memory = body
 	if len(body) > tempfile.SmallBytes {
 		o.file, _ = o.files.Store(body) // without room on disk, the lease keeps its memory
 	}
-	if o.file == nil {
-		o.memory = body
-		return body, nil
+	if o.file != nil {
+		o.memory = nil
+		o.lease.End()
 	}
-	o.lease.End()
-	return nil, o.file.Reader()
 }
 
-// reload returns the body of the latest request. Only an unencrypted delivery is sent again, so that is the original.
-func (o *outgoing) reload(ctx context.Context) ([]byte, error) {
+// forms returns the body in one of the two forms of dispatch.Call.
+func (o *outgoing) forms() ([]byte, *io.SectionReader) {
 	if o.file == nil {
 		return o.memory, nil
 	}
+	return nil, o.file.Reader()
+}
+
+// load reads the body from its file.
+func (o *outgoing) load(ctx context.Context) ([]byte, error) {
 	if err := o.lease.Take(ctx, o.file.Size()); err != nil {
 		return nil, err
 	}

@@ -160,15 +160,20 @@ func (s *WebhookSender) Send(ctx context.Context, c webhook.Call) (reply webhook
 	timeout := s.Timeout(job.Lane{Target: origin}.Host())
 	body := outgoing{files: s.Files, lease: dispatch.LeaseOf(ctx)}
 	defer func() { body.file.Release() }()
-	delivery := signing.Delivery{Origin: origin, ID: c.ID, Body: c.Body}
-	delivery.Reload = func() ([]byte, error) { return body.reload(ctx) }
-	c.Body = nil // so that it can be collected once it is in a file
+	if err := body.take(&c); err != nil {
+		return webhook.Reply{Class: job.Internal}
+	}
+	delivery := signing.Delivery{Origin: origin, ID: c.ID, Load: func() ([]byte, error) { return body.load(ctx) }}
+	delivery.Body, delivery.File = body.forms()
 	err := s.Signer.Deliver(ctx, delivery, func(signature []job.Header, signed []byte) int {
 		call := dispatch.Call{
 			Method: http.MethodPost, URL: c.URL, Timeout: timeout,
 			Headers: c.Headers, Extra: append(slices.Clip(c.Extra), signature...),
 		}
-		call.Body, call.BodyReader = body.keep(signed)
+		if len(signed) > len(delivery.Body) { // it is encrypted, and so is not sent again
+			body.keep(signed)
+		}
+		call.Body, call.BodyReader = body.forms()
 		out, signal := s.Dispatcher.Do(ctx, call)
 		crashpoint.Reach(crashpoint.Delivered)
 		reply = webhook.Reply{

@@ -101,6 +101,14 @@ func (b *Body) Append(p []byte) error {
 	return nil
 }
 
+// Write implements io.Writer with Append.
+func (b *Body) Write(p []byte) (int, error) {
+	if err := b.Append(p); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
 // Size returns the length of the body.
 func (b *Body) Size() int64 {
 	if b == nil {

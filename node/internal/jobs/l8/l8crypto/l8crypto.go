@@ -68,7 +68,12 @@ func ChallengeMessage(id, nonce string) []byte { return []byte(id + ":" + nonce)
 // DeliveryMessage returns the message that the sender of a delivery signs. body is the body on the wire.
 func DeliveryMessage(id, timestamp string, body []byte) []byte {
 	sum := sha256.Sum256(body)
-	return []byte(id + "." + timestamp + "." + Encode(sum[:]))
+	return MessageOfHash(id, timestamp, sum[:])
+}
+
+// MessageOfHash is DeliveryMessage for a body with the given SHA-256 hash.
+func MessageOfHash(id, timestamp string, sum []byte) []byte {
+	return []byte(id + "." + timestamp + "." + Encode(sum))
 }
 
 // EndsLikeDelivery reports whether s ends with a dot and a base64 SHA-256 hash, as every DeliveryMessage does.

@@ -9,7 +9,9 @@ import (
 	"crypto/ecdh"
 	"crypto/ed25519"
 	"crypto/rand"
+	"crypto/sha256"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"strconv"
@@ -68,34 +70,38 @@ type Delivery struct {
 	// ID is sent as webhook-id, and must not contain a dot. If it is empty, a random ID is sent.
 	ID   string
 	Body []byte
-	// Reload, if not nil, returns Body again for a second send. Deliver then keeps no reference to Body during the first.
-	Reload func() ([]byte, error)
+	// File, if not nil, has the body in place of Body. Load then reads it into memory, which only encryption needs.
+	// Unless the delivery is encrypted, send gets a nil body.
+	File *io.SectionReader
+	Load func() ([]byte, error)
+}
+
+// hash writes the body to h.
+func (d Delivery) hash(h io.Writer) (err error) {
+	if d.File == nil {
+		_, err = h.Write(d.Body)
+	} else {
+		_, err = io.Copy(h, io.NewSectionReader(d.File, 0, d.File.Size()))
+	}
+	return err
 }
 
 // Deliver performs the handshake with the receiver if necessary, signs d and calls send, which returns the response status or 0.
 // The headers that send gets replace any others of the same name.
 //
 // If a receiver rejects an unsigned delivery after a failed handshake, Deliver repeats the handshake and calls send a second time.
-// An error means that the delivery could not be encrypted and was not sent.
+// An error means that the delivery could not be read or encrypted, and was not sent.
 func (s *Signer) Deliver(ctx context.Context, d Delivery, send func(headers []job.Header, body []byte) (status int)) error {
 	r := s.receiver(ctx, d.Origin)
 	headers, body, err := s.sign(d, r.trust)
 	if err != nil {
 		return err
 	}
-	if d.Reload != nil {
-		d.Body = nil
-	}
 	if !s.retryHandshake(d.Origin, r, send(headers, body)) {
 		return nil
 	}
 	if r = s.receiver(ctx, d.Origin); r.trust == nil {
 		return nil
-	}
-	if d.Reload != nil {
-		if d.Body, err = d.Reload(); err != nil {
-			return err
-		}
 	}
 	if headers, body, err = s.sign(d, r.trust); err == nil {
 		send(headers, body)
@@ -108,32 +114,55 @@ func (s *Signer) sign(d Delivery, t *trust) (headers []job.Header, body []byte, 
 	if t == nil && len(s.cfg.Secrets) == 0 {
 		return nil, d.Body, nil
 	}
-	body, timestamp := d.Body, strconv.FormatInt(time.Now().Unix(), 10)
+	timestamp := strconv.FormatInt(time.Now().Unix(), 10)
 	if t != nil {
-		id := newUUID() // new for each attempt, so that a receiver can tell a retry from a replay
-		if t.encryptionKey != nil {
-			if headers, body, err = encrypt(body, t.encryptionKey, l8crypto.AdditionalData(id, timestamp)); err != nil {
-				s.warn("could not encrypt a delivery", d.Origin, err)
-				return nil, nil, fmt.Errorf("encrypt the delivery: %w", err)
-			}
+		if headers, err = s.signL8(&d, t, timestamp); err != nil {
+			s.warn("could not sign or encrypt a delivery", d.Origin, err)
+			return nil, nil, fmt.Errorf("sign or encrypt the delivery: %w", err)
 		}
-		headers = append(headers, l8Headers(s.cfg.Identity.Key, id, timestamp, body)...)
 	}
 	if len(s.cfg.Secrets) > 0 {
 		if d.ID == "" {
 			d.ID = newUUID()
 		}
-		headers = append(headers, standardHeaders(s.cfg.Secrets, d.ID, timestamp, body)...)
+		standard, err := standardHeaders(s.cfg.Secrets, d, timestamp)
+		if err != nil {
+			s.warn("could not sign a delivery", d.Origin, err)
+			return nil, nil, fmt.Errorf("sign the delivery: %w", err)
+		}
+		headers = append(headers, standard...)
 	}
-	return headers, body, nil
+	return headers, d.Body, nil
 }
 
-func l8Headers(key ed25519.PrivateKey, id, timestamp string, body []byte) []job.Header {
+// signL8 returns the L8 headers. It replaces the body of d if the receiver has an encryption key.
+func (s *Signer) signL8(d *Delivery, t *trust, timestamp string) (headers []job.Header, err error) {
+	id := newUUID() // new for each attempt, so that a receiver can tell a retry from a replay
+	if t.encryptionKey != nil {
+		if d.File != nil {
+			d.File = nil
+			if d.Body, err = d.Load(); err != nil {
+				return nil, err
+			}
+		}
+		if headers, d.Body, err = encrypt(d.Body, t.encryptionKey, l8crypto.AdditionalData(id, timestamp)); err != nil {
+			return nil, err
+		}
+	}
+	sum := sha256.New()
+	if err := d.hash(sum); err != nil {
+		return nil, err
+	}
+	return append(headers, l8Headers(s.cfg.Identity.Key, id, timestamp, sum.Sum(nil))...), nil
+}
+
+// l8Headers signs a body with the given SHA-256 hash.
+func l8Headers(key ed25519.PrivateKey, id, timestamp string, sum []byte) []job.Header {
 	return []job.Header{
 		{Name: l8crypto.HeaderDeliveryID, Value: id},
 		{Name: l8crypto.HeaderTimestamp, Value: timestamp},
 		{Name: l8crypto.HeaderKeyID, Value: l8crypto.KeyID(publicKey(key))},
-		{Name: l8crypto.HeaderSignature, Value: l8crypto.Encode(ed25519.Sign(key, l8crypto.DeliveryMessage(id, timestamp, body)))},
+		{Name: l8crypto.HeaderSignature, Value: l8crypto.Encode(ed25519.Sign(key, l8crypto.MessageOfHash(id, timestamp, sum)))},
 	}
 }
 

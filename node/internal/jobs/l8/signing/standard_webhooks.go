@@ -38,17 +38,19 @@ func ParseSecrets(texts []string) ([][]byte, error) {
 }
 
 // standardHeaders returns the Standard Webhooks headers, with one signature for each secret.
-func standardHeaders(secrets [][]byte, id, timestamp string, body []byte) []job.Header {
+func standardHeaders(secrets [][]byte, d Delivery, timestamp string) ([]job.Header, error) {
 	signatures := make([]string, len(secrets))
 	for i, secret := range secrets {
 		mac := hmac.New(sha256.New, secret)
-		mac.Write([]byte(id + "." + timestamp + "."))
-		mac.Write(body)
+		mac.Write([]byte(d.ID + "." + timestamp + "."))
+		if err := d.hash(mac); err != nil {
+			return nil, err
+		}
 		signatures[i] = "v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil))
 	}
 	return []job.Header{
-		{Name: "webhook-id", Value: id},
+		{Name: "webhook-id", Value: d.ID},
 		{Name: "webhook-timestamp", Value: timestamp},
 		{Name: "webhook-signature", Value: strings.Join(signatures, " ")},
-	}
+	}, nil
 }
