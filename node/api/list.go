@@ -13,6 +13,9 @@ import (
 // maxStorePages is how many of the store's pages one request reads in search of jobs that meet a filter's conditions.
 const maxStorePages = 5
 
+// maxPageBytes limits the text that clients have chosen in the jobs of one page. The last job may exceed it.
+const maxPageBytes = 1 << 20
+
 // page is one page of a job list. An empty page may still have a cursor.
 type page struct {
 	Jobs []summary `json:"jobs"`
@@ -57,8 +60,15 @@ func (s selection) end() pageEnd {
 	return end
 }
 
-// truncate ends the page after limit jobs.
+// truncate ends the page after limit jobs, or earlier after maxPageBytes.
 func (s *selection) truncate(limit int) {
+	size := 0
+	for i, j := range s.jobs {
+		if size += j.summary.textBytes(); size >= maxPageBytes {
+			limit = min(limit, i+1)
+			break
+		}
+	}
 	if len(s.jobs) > limit {
 		s.jobs, s.next = s.jobs[:limit], s.jobs[limit-1].id
 	}
@@ -135,11 +145,16 @@ func (h *handler) selectLocal(ctx context.Context, f jobFilter) (found selection
 			}
 		}
 		found.next, q.Before = got.Next, got.Next
-		if got.Next.IsZero() || len(found.jobs) >= f.query.Limit {
+		found.truncate(f.query.Limit)
+		if got.Next.IsZero() || found.next != got.Next || len(found.jobs) >= f.query.Limit {
 			break
 		}
 	}
-	found.truncate(f.query.Limit)
 	found.moving = h.MovesJobs != nil && h.MovesJobs()
 	return found, nil
+}
+
+// textBytes returns the size of the fields whose length a client chooses.
+func (v *summary) textBytes() int {
+	return len(v.UserID) + len(v.IdempotentKey) + len(v.URL) + len(v.WebhookURL) + len(v.Method) + len(v.Model)
 }

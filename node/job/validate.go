@@ -32,6 +32,9 @@ func (rules Rules) check(r *Request) error {
 	case !httpguts.ValidHeaderFieldName(r.Method) || r.Method == http.MethodConnect:
 		return fault.New(fault.Invalid, "method must be an HTTP method other than CONNECT, got %q", r.Method)
 	}
+	if err := r.checkLengths(); err != nil {
+		return err
+	}
 	if r.URL != "" {
 		if err := checkURL("url", r.URL, rules.URLDomains); err != nil {
 			return err

@@ -64,7 +64,7 @@ func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err e
 		}
 		looked, last = looked+1, id
 		if err == nil {
-			bytes += bodyBytes(snapshot)
+			bytes += bodyBytes(snapshot) + listing.TextBytes(snapshot.Job)
 			if q.Matches(snapshot) {
 				page.Jobs = append(page.Jobs, snapshot)
 			}

@@ -173,7 +173,7 @@ func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err e
 		if err != nil {
 			return store.Page{}, err
 		}
-		size += len(x.Job.Request.Body)
+		size += len(x.Job.Request.Body) + listing.TextBytes(x.Job)
 		if x.State.Result != nil {
 			size += len(x.State.Result.Body)
 		}
