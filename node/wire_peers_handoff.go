@@ -69,6 +69,7 @@ func (w *peerWiring) addDuplicateCheck() {
 	w.duplicates = duplicates.New(duplicates.Config{
 		SelfID: w.cfg.memberID(), Store: w.storage.store, Peers: w.cluster, NonHolders: w.keys.NonHolders, Reaches: w.transport.reach.Reaches,
 		Suspend: w.jobs.queue.SetSuspended, Finish: w.finishWaiting, CancelLocal: w.jobs.canceller.Cancel, Logger: w.deps.Logger,
+		Responds: w.keys.Responds,
 	})
 	w.jobs.runner.Worker.Duplicates = w.duplicates
 	w.register(feature{

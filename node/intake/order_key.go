@@ -19,6 +19,11 @@ func (in *Intake) acceptOrdered(ctx context.Context, s Submission, j *job.Job) (
 		return Receipt{}, false, err
 	}
 	defer func() { done(stored) }()
+	if j.OrderHeld {
+		s.peerSilent = nil // the node looks up the idempotency key again before the job starts
+	} else if s.peerSilent != nil && !in.canAskValkey(s) {
+		return Receipt{}, false, s.peerSilent
+	}
 	if parked {
 		return in.acceptDelayed(ctx, s, j, job.ParkedDueAt)
 	}

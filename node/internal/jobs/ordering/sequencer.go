@@ -39,6 +39,7 @@ type Scheduler interface {
 // unless MayStart has called Watch.
 type Peers interface {
 	// MayAccept is called before a new job gets its number. It returns the key's jobs on other nodes, or a fault.
+	// If a node cannot report its jobs, MayAccept may instead set j.OrderHeld and a LastSeq above their numbers.
 	MayAccept(ctx context.Context, j *job.Job) (elsewhere Span, err error)
 	// MayAdvance reports whether the outcomes of a key's jobs that have ended here are as durable as their acceptance.
 	MayAdvance(ctx context.Context, key job.OrderHash, ended []job.ID) bool
@@ -206,7 +207,7 @@ func (s *Sequencer) number(k *keyState, j *job.Job, elsewhere Span) (parked bool
 	if !busy {
 		k.firstSeq = j.OrderSeq
 	}
-	if parked = busy || elsewhere.Jobs > 0; !parked {
+	if parked = busy || elsewhere.Jobs > 0 || j.OrderHeld; !parked {
 		k.current = j.ID
 	}
 	return parked, nil

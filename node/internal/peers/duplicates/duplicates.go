@@ -5,6 +5,8 @@
 // deleted or stored meanwhile, so a job whose twin disappears still runs, and the next process simply asks again.
 //
 // One scan checks the whole backlog in the background. A job that gets a permit before the scan ends is checked on its own.
+//
+// So is every job with an order key, because the node accepts those while a member that may have their twins is absent.
 package duplicates
 
 import (
@@ -37,6 +39,8 @@ type Config struct {
 	Peers  Peers
 	// NonHolders returns a function that reports whether a member has no job of a key's tenant.
 	NonHolders func(job.Key) func(id string) bool
+	// Responds reports whether a member is known to respond now.
+	Responds func(id string) bool
 	// Reaches reports whether the network leads to a target.
 	Reaches func(ctx context.Context, target string) bool
 	// Suspend is queue.Queue.SetSuspended.
@@ -142,6 +146,22 @@ func (s *Service) check(ctx context.Context, ids ...job.ID) {
 		if t, ok := s.preferred(c, twins[i]); ok {
 			s.yield(c, t)
 		}
+	}
+}
+
+// checkOrdered is check for a job with an order key. The job may have waited for a member that check still skips.
+func (s *Service) checkOrdered(ctx context.Context, local job.Snapshot) {
+	lacksTenant := s.NonHolders(local.Job.Request.Key())
+	peers := slices.DeleteFunc(s.Peers.PeerIDs(), func(peer string) bool {
+		return lacksTenant(peer) || !s.Responds(peer) && (s.isSkipped(peer) || !s.recovered(local.Job.ID))
+	})
+	if len(peers) == 0 || !mayYield(local) {
+		return
+	}
+	c := candidateOf(local.Job)
+	twins, _ := s.ask(ctx, query{Jobs: []candidate{c}}, peers)
+	if t, ok := s.preferred(c, twins[0]); ok {
+		s.yield(c, t)
 	}
 }
 

@@ -47,6 +47,9 @@ type candidate struct {
 	ID      job.ID      `cbor:"1,keyasint"`
 	Key     job.KeyHash `cbor:"2,keyasint"`
 	Request [32]byte    `cbor:"3,keyasint"`
+	// Order makes an earlier job with the same idempotency key and order key a twin, whatever its request. v0.12.0
+	// ignores it.
+	Order job.OrderHash `cbor:"4,keyasint,omitzero"`
 
 	moves int
 	lane  job.Lane
@@ -54,7 +57,24 @@ type candidate struct {
 }
 
 func candidateOf(j *job.Job) candidate {
-	return candidate{ID: j.ID, Key: j.Request.Key().Hash(), Request: fingerprint(&j.Request), moves: j.Moves, lane: j.Lane()}
+	r := &j.Request
+	return candidate{
+		ID: j.ID, Key: r.Key().Hash(), Request: fingerprint(r), Order: orderOf(r), moves: j.Moves, lane: j.Lane(),
+	}
+}
+
+// orderOf returns candidate.Order. It is zero for a route's call, whose user ID does not identify its caller.
+func orderOf(r *job.Request) job.OrderHash {
+	if !r.Ordered() || r.Route != "" {
+		return job.OrderHash{}
+	}
+	return r.OrderHash()
+}
+
+// matches reports whether another job with the candidate's idempotency key is its twin.
+func (c candidate) matches(j *job.Job) bool {
+	repeatsEarlier := c.Order != job.OrderHash{} && c.Order == orderOf(&j.Request) && j.ID.Time().Before(c.ID.Time())
+	return repeatsEarlier || fingerprint(&j.Request) == c.Request
 }
 
 // fingerprint covers what a request sends and who sent it, so that no user gets the result of another's job, or cancels it.
@@ -159,7 +179,7 @@ func (s *Service) otherWithKey(ctx context.Context, c candidate) (job.Snapshot, 
 		return job.Snapshot{}, err
 	}
 	found, err := s.Store.Get(ctx, holder.ID)
-	if err == nil && (holder.ID == c.ID || fingerprint(&found.Job.Request) != c.Request) {
+	if err == nil && (holder.ID == c.ID || !c.matches(found.Job)) {
 		err = store.ErrNotFound
 	}
 	return found, err

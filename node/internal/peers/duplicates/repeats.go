@@ -32,8 +32,8 @@ func (s *Service) lostAt(state job.State) time.Time {
 
 // MayStart reports whether a job that has a permit may be sent now.
 func (s *Service) MayStart(ctx context.Context, local job.Snapshot) bool {
-	if s.recovered(local.Job.ID) && local.Job.Request.Ordered() {
-		s.check(ctx, local.Job.ID) // its twin may have been parked during the scan
+	if local.Job.Request.Ordered() {
+		s.checkOrdered(ctx, local)
 	}
 	if s.yields(ctx, local.Job.ID) {
 		return false

@@ -40,15 +40,16 @@ type contact struct {
 	seen    bool
 	seenAt  time.Time // or else when this node learned of the member
 	process process
-	retired bool // the process has stopped without ordered jobs
+	retired bool  // the process has stopped without ordered jobs
+	clock   int64 // the member's time at seenAt, in Unix µs; 0 from v0.12.0
 }
 
 // observe records a message of the peer.
-func (p *peer) observe(from process, retires bool) {
+func (p *peer) observe(from process, clock int64, retires bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	stillRetired := p.contact.retired && p.contact.process == from
-	p.contact = contact{seen: true, seenAt: time.Now(), process: from, retired: retires || stillRetired}
+	p.contact = contact{seen: true, seenAt: time.Now(), process: from, clock: clock, retired: retires || stillRetired}
 }
 
 // presence is a snapshot of a peer.
@@ -84,6 +85,23 @@ func (s *Service) givenUp(p *peer) bool {
 // anyAbsent reports whether order keys wait for a member that does not respond.
 func (s *Service) anyAbsent() bool {
 	return slices.ContainsFunc(s.known(), func(p *peer) bool { return p.presence().health != responsive && !s.givenUp(p) })
+}
+
+// LatestClock returns the time on the fastest clock of the other members, including the absent ones, in Unix µs.
+func (s *Service) LatestClock() uint64 {
+	var latest int64
+	for _, p := range s.known() {
+		if at := p.presence(); at.clock != 0 {
+			latest = max(latest, at.clock+time.Since(at.seenAt).Microseconds())
+		}
+	}
+	return uint64(max(latest, 0))
+}
+
+// Responds reports whether a member has responded to its latest lookup or probe.
+func (s *Service) Responds(id string) bool {
+	p := s.find(id)
+	return p != nil && p.presence().health == responsive
 }
 
 // known returns the other members and the former ones.

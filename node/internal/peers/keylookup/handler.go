@@ -52,6 +52,8 @@ type request struct {
 	// Order asks for the jobs of an order key, and announces that key.
 	Order   *OrderQuery `json:"order,omitempty"`
 	Process process     `json:"process,omitzero"`
+	// Clock is the sender's time, in Unix µs.
+	Clock int64 `json:"clock,omitempty"`
 	// ChangesFrom asks for ordering.Changes in place of a response.
 	ChangesFrom int64 `json:"changes_from,omitempty"`
 	// Retires means that the sender stops, and has no ordered jobs.
@@ -80,6 +82,8 @@ type response struct {
 	// Order is the response to request.Order.
 	Order   *orderReport `json:"order,omitempty"`
 	Process process      `json:"process,omitzero"`
+	// Clock is the node's time, in Unix µs.
+	Clock int64 `json:"clock,omitempty"`
 	// Each has a response for each of request.Keys. TakesGroups means that the node's release knows those.
 	Each        []response `json:"each,omitempty"`
 	TakesGroups bool       `json:"takes_groups,omitempty"`
@@ -112,7 +116,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if sender != nil {
 		sender.addTenants(q.Tenants...)
 		sender.markSeen(q.Process)
-		sender.observe(q.Process, q.Retires)
+		sender.observe(q.Process, q.Clock, q.Retires)
 	}
 	asWitness := m
 	if q.WitnessFor != m.digest {
@@ -130,6 +134,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		resp.Routes.Draining = s.Draining()
 	}
 	resp.Process, resp.TakesGroups = s.process(), true
+	resp.Clock = time.Now().UnixMicro()
 	if q.Order != nil && s.Ordered != nil {
 		resp.Order = s.reportOrdered(r.Context(), q.Order)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -14,6 +16,9 @@ import (
 
 // maxOrderRounds bounds a search whose rounds keep showing a holder that has not responded.
 const maxOrderRounds = 3
+
+// ErrAbsent is wrapped by the fault of FindOrdered.
+var ErrAbsent = errors.New("a member has not reported its ordered jobs")
 
 // OrderQuery asks for the unfinished jobs of an order key.
 type OrderQuery struct {
@@ -66,7 +71,8 @@ func (s *Service) FindOrdered(ctx context.Context, q OrderQuery) (found ordering
 		case found.First.Before(q.Next), missing == "" && complete:
 			return found, nil
 		case n == maxOrderRounds:
-			return found, unavailable("node " + missing + " may have earlier jobs with this order_key, and is unavailable")
+			return found, fmt.Errorf("%w: %w", ErrAbsent,
+				unavailable("node "+missing+" may have earlier jobs with this order_key, and is unavailable"))
 		}
 		l.announce = got.leaving
 	}

@@ -152,6 +152,7 @@ func (s *Service) post(ctx context.Context, p *peer, q request, timeout time.Dur
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	q.From, q.Process = s.SelfID, s.process()
+	q.Clock = time.Now().UnixMicro()
 	body, _ := json.Marshal(q) // every field can be encoded
 	for try := 1; ; try++ {
 		text, err := s.Peers.Post(ctx, p.id, Path, body)
@@ -164,7 +165,7 @@ func (s *Service) post(ctx context.Context, p *peer, q request, timeout time.Dur
 		case err == nil && resp.Unreadable:
 			return response{}, outcome{health: silent, err: errUnreadable}
 		case err == nil:
-			p.observe(resp.Process, false)
+			p.observe(resp.Process, resp.Clock, false)
 			p.takesGroups.Store(resp.TakesGroups)
 			return resp, outcome{health: responsive}
 		case errors.Is(err, liveness.ErrSilent):

@@ -11,6 +11,7 @@ package keyorder
 
 import (
 	"context"
+	"errors"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/ordering"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
@@ -30,9 +31,14 @@ type Gate struct {
 	Copies *replication.Replicator
 }
 
-// MayAccept implements ordering.Peers.
+// MayAccept implements ordering.Peers. An absent member does not reject the job, because MayStart holds it.
 func (g Gate) MayAccept(ctx context.Context, j *job.Job) (ordering.Span, error) {
 	found, err := g.find(ctx, keylookup.OrderQuery{Key: j.Request.OrderHash()})
+	if errors.Is(err, keylookup.ErrAbsent) {
+		j.OrderHeld = true
+		found.LastSeq = max(found.LastSeq, g.Members.LatestClock()) // the member has numbered its jobs by a clock
+		err = nil
+	}
 	return found.Span, err
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
@@ -162,18 +163,54 @@ func TestOrderKeyWaitsAMinuteForACrashedMember(t *testing.T) {
 		holder.Kill(nodetest.ProcessDeath)
 		other.Stop() // it must learn of the holder's order keys from the third node
 		other.Start()
-		for _, step := range []struct {
-			after time.Duration
-			key   string
-			want  int
-		}{{15 * time.Second, "held", 503}, {0, "new", 201}, {30 * time.Second, "held", 503}, {25 * time.Second, "held", 201}} {
-			time.Sleep(step.after)
-			if got := sendOrdered(r, via, other, step.key, 1, false); got != step.want {
-				t.Fatalf("%+v: got the status %d", step, got)
+		time.Sleep(15 * time.Second)
+		for _, key := range []string{"held", "new"} {
+			if got := sendOrdered(r, via, other, key, 1, false); got != http.StatusCreated {
+				t.Fatalf("%s got the status %d", key, got)
 			}
 		}
-		r.Until(time.Second, "the order key goes on", func() bool { return len(arrivals(r, "held")) == 2 })
+		time.Sleep(30 * time.Second)
+		if held, others := arrivals(r, "held"), arrivals(r, "new"); len(held) != 1 || len(others) != 1 {
+			t.Fatalf("the held order key arrived as %v, and the other as %v", held, others)
+		}
+		r.Until(30*time.Second, "the order key goes on", func() bool { return len(arrivals(r, "held")) == 2 })
 	})
+}
+
+func TestHeldJobEndsWithTheResultOfTheAbsentMembersJob(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		t.Run(fmt.Sprint("restarts=", restarts), func(t *testing.T) {
+			fixture.RunCluster(t, "gossip", 3, func(t *testing.T, r *fixture.Cluster) {
+				via := r.Transport("clients.test")
+				holder, other := holdKey(r, via, "held")
+				holder.Kill(nodetest.ProcessDeath)
+				time.Sleep(15 * time.Second)
+				repeat, err := other.Client().Submit(t.Context(), client.Submission{
+					UserID: "held", IdempotentKey: "held/0", OrderKey: "held",
+					Method: "POST", URL: r.Target.URL("/work"), Body: []byte("another payload"),
+				})
+				if got := sendOrdered(r, via, other, "held", 1, false); err != nil || got != http.StatusCreated {
+					t.Fatalf("got %v and the status %d", err, got)
+				}
+				for _, n := range r.Nodes {
+					if restarts && n != holder {
+						n.Kill(nodetest.ProcessDeath)
+						n.Start()
+						time.Sleep(3 * time.Second)
+					}
+				}
+				holder.Start()
+				time.Sleep(2 * time.Minute)
+				got, err := other.Client().Get(t.Context(), repeat.JobID)
+				if err != nil || got.Result == nil || string(got.Result.Body) != "done" {
+					t.Errorf("the repeat is %+v, %v", got, err)
+				}
+				if order := arrivals(r, "held"); r.Calls() != 3 || !slices.Equal(order, []int{0, 1}) {
+					t.Errorf("got %d requests in the order %v", r.Calls(), order)
+				}
+			})
+		})
+	}
 }
 
 func TestOrderKeyDoesNotWaitForAMemberThatHandedItOff(t *testing.T) {
