@@ -27,6 +27,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // apiParts holds the server of the API port and of the routes' ports.
@@ -163,12 +164,17 @@ func (w *apiWiring) addAdapters() error {
 	}
 	api := adapterhost.Isolate(auth.Grant(w.embedded, mux.API))
 	transport := adapterhost.Outbound{Transport: outbound.Transport{Client: w.transport.egress}, Confine: w.models.confine}
+	outbox := adapterhost.Outbox{
+		Store: w.storage.store, Delayer: w.jobs.delayer, Delayed: w.jobs.delayed,
+		IDs: job.IDs{Tag: w.cfg.nodeTag(), Rand: w.deps.Rand}, Finish: finishWaiting(w.storage, w.transport, w.jobs),
+	}
 	w.adapterEnded = make(chan struct{}, len(w.deps.Adapters))
 	for _, a := range w.deps.Adapters {
 		inProcess, _ := client.New("http://localhost", client.InProcess(api)) // the URL is valid
 		routes, err := adapterhost.Attach(a, adapter.Host{
 			Client: inProcess, Outbound: transport, CheckCallback: adapterhost.CallbackCheck(w.cfg.jobRules(), w.transport.egress),
 			Logger: w.deps.Logger, MaxBodyBytes: w.cfg.MaxBodyBytes, Memory: w.storage.gate, TokenRequired: w.cfg.Auth.enabled(),
+			Outbox: outbox,
 		})
 		if err != nil {
 			return err

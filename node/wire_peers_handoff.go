@@ -68,8 +68,8 @@ func (w *peerWiring) addReach() {
 func (w *peerWiring) addDuplicateCheck() {
 	w.duplicates = duplicates.New(duplicates.Config{
 		SelfID: w.cfg.memberID(), Store: w.storage.store, Peers: w.cluster, NonHolders: w.keys.NonHolders, Reaches: w.transport.reach.Reaches,
-		Suspend: w.jobs.queue.SetSuspended, Finish: w.finishWaiting, CancelLocal: w.jobs.canceller.Cancel, Logger: w.deps.Logger,
-		Responds: w.keys.Responds,
+		Suspend: w.jobs.queue.SetSuspended, CancelLocal: w.jobs.canceller.Cancel, Logger: w.deps.Logger,
+		Responds: w.keys.Responds, Finish: finishWaiting(w.storage, w.transport, w.jobs),
 	})
 	w.jobs.runner.Worker.Duplicates = w.duplicates
 	w.register(feature{
@@ -78,21 +78,26 @@ func (w *peerWiring) addDuplicateCheck() {
 	})
 }
 
-// finishWaiting ends a job without an attempt. It does nothing if the job is running, changing state or being handed off.
-func (w *peerWiring) finishWaiting(ctx context.Context, id job.ID, end job.End) error {
-	if !w.jobs.scheduler.TryLock(id) {
-		return nil
-	}
-	defer w.jobs.scheduler.Unlock(id)
-	s, err := w.storage.store.Get(ctx, id)
-	if err != nil || s.State.Phase().Ended() || s.State.Open() || !w.jobs.holds.Enter(id) {
+// finishWaiting returns a function that ends a job without an attempt. It does nothing if the job is running, changing
+// state or being handed off.
+func finishWaiting(
+	storage *storageParts, transport *transportParts, jobs *jobParts,
+) func(context.Context, job.ID, job.End) error {
+	return func(ctx context.Context, id job.ID, end job.End) error {
+		if !jobs.scheduler.TryLock(id) {
+			return nil
+		}
+		defer jobs.scheduler.Unlock(id)
+		s, err := storage.store.Get(ctx, id)
+		if err != nil || s.State.Phase().Ended() || s.State.Open() || !jobs.holds.Enter(id) {
+			return err
+		}
+		defer jobs.holds.Free(id)
+		_, err = jobs.scheduler.Remove(s, func() error {
+			return jobs.completion.End(transport.attempts, worker.Final{Job: s.Job, From: s.State, End: end, Unconfirmed: true})
+		})
 		return err
 	}
-	defer w.jobs.holds.Free(id)
-	_, err = w.jobs.scheduler.Remove(s, func() error {
-		return w.jobs.completion.End(w.transport.attempts, worker.Final{Job: s.Job, From: s.State, End: end, Unconfirmed: true})
-	})
-	return err
 }
 
 // passesOn reports whether a cluster member leaves a new job or call to the next-ranked member. It keeps a request whose idempotency

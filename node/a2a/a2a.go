@@ -58,7 +58,7 @@ func (a *agent) Attach(host adapter.Host) ([]adapter.Route, error) {
 	}
 	a.host = host
 	a.stopping, a.stop = context.WithCancel(context.Background())
-	a.notifier = newNotifier(a.stopping, host)
+	a.notifier = &notifier{host: host, added: make(chan struct{}, 1)}
 	transport := a2asrv.NewJSONRPCHandler(a, a2asrv.WithTransportKeepAlive(keepAliveInterval))
 	discard := slog.New(slog.DiscardHandler) // the SDK's transport logs an error for every client that disconnects
 	endpoint := agentrpc.Endpoint{Host: host, Serve: func(w http.ResponseWriter, r *http.Request, body []byte) {
@@ -73,8 +73,7 @@ func (a *agent) Attach(host adapter.Host) ([]adapter.Route, error) {
 
 // Run implements adapter.Adapter.
 func (a *agent) Run(ctx context.Context) error {
-	<-ctx.Done()
+	a.run(ctx)
 	a.stop()
-	a.awaitWatchers()
 	return nil
 }

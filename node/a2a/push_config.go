@@ -3,55 +3,53 @@ package a2a
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"encoding/json"
 	"fmt"
 	"slices"
-	"sync"
+	"strings"
+	"sync/atomic"
 
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// Push configurations are kept in memory, and these limits bound that memory.
 const (
-	maxPushTasks       = 10_000
+	// maxPushConfigs bounds the tasks that a node polls.
+	maxPushConfigs     = 10_000
 	maxConfigsPerTask  = 10
 	maxPushConfigBytes = 8 << 10
 	// defaultConfigID names a configuration without an ID, so that a repeated request does not add a second one.
 	defaultConfigID = "default"
 )
 
-// pushConfig is a stored configuration.
-type pushConfig struct {
-	sdk.PushConfig
-	user string // set if a user token has added it
-}
-
-// notifier stores push configurations and sends their notifications. Each task with a configuration has one goroutine.
+// notifier stores each push configuration as a notification in the node's outbox, and sends it when its task ends.
 type notifier struct {
-	host     adapter.Host
-	stopping context.Context
-
-	mu       sync.Mutex              // guards configs, and keeps watchers from growing once stopping has ended
-	configs  map[string][]pushConfig // by job ID; an entry exists as long as the task's goroutine is waiting
-	watchers sync.WaitGroup
+	host    adapter.Host
+	added   chan struct{} // holds a token after a configuration was stored
+	waiting atomic.Int64  // the configurations on this node
 }
 
-func newNotifier(stopping context.Context, host adapter.Host) *notifier {
-	return &notifier{host: host, stopping: stopping, configs: make(map[string][]pushConfig)}
+// keyOf returns the idempotency key of a notification, which describes its configuration without the secrets. A nonce
+// lets a configuration replace an equal one.
+func keyOf(ref taskRef, c *sdk.PushConfig) string {
+	text, _ := json.Marshal(c) // it has only strings
+	return ref.jobID + " " + rand.Text() + " " + string(text)
 }
 
-// awaitWatchers waits for the goroutines of all tasks. The caller must have ended stopping.
-func (n *notifier) awaitWatchers() {
-	n.mu.Lock()
-	if left := len(n.configs); left > 0 {
-		n.host.Logger.Warn("dropping the push configurations of unfinished tasks", "tasks", left)
-	}
-	n.mu.Unlock()
-	n.watchers.Wait()
+// configOf returns the configuration in the result of keyOf.
+func configOf(key string) (c *sdk.PushConfig, ok bool) {
+	parts := strings.SplitN(key, " ", 3)
+	c = new(sdk.PushConfig)
+	return c, json.Unmarshal([]byte(parts[len(parts)-1]), c) == nil
 }
 
 // checkPushConfig rejects a configuration whose notification could not be sent or stored.
@@ -59,44 +57,97 @@ func (n *notifier) checkPushConfig(c *sdk.PushConfig) error {
 	if err := n.host.CheckCallback(c.URL); err != nil {
 		return invalidParams("push notification: %s", agentrpc.ProblemOf(err).Message)
 	}
-	auth := cmp.Or(c.Auth, &sdk.PushAuthInfo{})
-	n.mu.Lock()
-	full := len(n.configs) >= maxPushTasks
-	n.mu.Unlock()
-	switch size := len(c.ID) + len(c.URL) + len(c.Token) + len(auth.Scheme) + len(auth.Credentials); {
+	login := cmp.Or(c.Auth, &sdk.PushAuthInfo{})
+	switch size := len(c.ID) + len(c.URL) + len(c.Token) + len(login.Scheme) + len(login.Credentials); {
 	case size > maxPushConfigBytes:
 		return invalidParams("a push configuration must have at most %d bytes, got %d", maxPushConfigBytes, size)
-	case !httpguts.ValidHeaderFieldValue(c.Token + auth.Credentials):
+	case !httpguts.ValidHeaderFieldValue(c.Token + login.Credentials):
 		return invalidParams("token and authentication.credentials must not contain control characters")
-	case auth.Credentials != "" && !httpguts.ValidHeaderFieldName(auth.Scheme):
-		return invalidParams("authentication.scheme must be an HTTP authentication scheme such as Bearer, got %.64q", auth.Scheme)
-	case full:
-		return sdk.NewError(sdk.ErrServerError, fmt.Sprintf("%d tasks already await a push notification; try again later", maxPushTasks))
+	case login.Credentials != "" && !httpguts.ValidHeaderFieldName(login.Scheme):
+		return invalidParams("authentication.scheme must be an HTTP authentication scheme such as Bearer, got %.64q", login.Scheme)
+	case n.waiting.Load() >= maxPushConfigs:
+		return sdk.NewError(sdk.ErrServerError,
+			fmt.Sprintf("%d push notifications already await their tasks; try again later", maxPushConfigs))
 	}
 	return nil
 }
 
-// addPushConfig stores a checked configuration in place of one with the same ID. It returns the configuration as clients see it.
-func (n *notifier) addPushConfig(ctx context.Context, ref taskRef, c sdk.PushConfig) (*sdk.PushConfig, error) {
-	c.ID, c.TaskID, c.Tenant = cmp.Or(c.ID, defaultConfigID), ref.TaskInfo().TaskID, ""
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.stopping.Err() != nil {
-		return nil, sdk.NewError(sdk.ErrServerError, "the node is shutting down")
-	}
-	configs, watched := n.configs[ref.jobID]
-	if configs = without(configs, c.ID); len(configs) >= maxConfigsPerTask {
-		return nil, invalidParams("a task must have at most %d push configurations", maxConfigsPerTask)
-	}
-	n.configs[ref.jobID] = append(configs, pushConfig{c, adapter.User(ctx)})
-	if !watched {
-		n.watchers.Go(func() { n.watch(ref.jobID) })
-	}
-	return redacted(c), nil
+// storedConfig is a configuration without its secrets, and the ID of its notification.
+type storedConfig struct {
+	*sdk.PushConfig
+	notification string
 }
 
-func without(configs []pushConfig, id string) []pushConfig {
-	return slices.DeleteFunc(configs, func(c pushConfig) bool { return c.ID == id })
+// configsOf returns the configurations of a task on all members, from oldest to newest.
+func (n *notifier) configsOf(ctx context.Context, ref taskRef) (configs []storedConfig, _ error) {
+	q := client.Query{
+		UserID: job.NotificationUser, KeyPrefix: ref.jobID, Status: job.Queued, Scope: client.ScopeRegion,
+	}
+	for j, err := range n.host.Client.List(auth.WithUser(ctx, ""), q) {
+		if err != nil {
+			return nil, rpcError(err)
+		}
+		if c, ok := configOf(j.IdempotentKey); ok {
+			configs = append(configs, storedConfig{c, j.JobID})
+		}
+	}
+	slices.Reverse(configs)
+	return configs, nil
+}
+
+// remove cancels those of the configurations that have an ID.
+func (n *notifier) remove(ctx context.Context, configs []storedConfig, id string) error {
+	for _, c := range configs {
+		if c.ID != id {
+			continue
+		}
+		_, err := n.host.Client.Cancel(auth.WithUser(ctx, ""), c.notification)
+		if err != nil && !fault.Is(err, fault.Conflict) { // a conflict means that it was sent meanwhile
+			return rpcError(err)
+		}
+	}
+	return nil
+}
+
+// addPushConfig stores a checked configuration in place of one with the same ID. It returns the configuration as
+// clients see it. A new task has no configurations, which saves their search.
+func (n *notifier) addPushConfig(ctx context.Context, ref taskRef, c sdk.PushConfig, newTask bool) (*sdk.PushConfig, error) {
+	c.ID = cmp.Or(c.ID, defaultConfigID)
+	c.TaskID = ref.TaskInfo().TaskID
+	c.Tenant = ""
+	var configs []storedConfig
+	if !newTask {
+		var err error
+		if configs, err = n.configsOf(ctx, ref); err != nil {
+			return nil, err
+		}
+	}
+	replaces := slices.ContainsFunc(configs, func(old storedConfig) bool { return old.ID == c.ID })
+	if !replaces && len(configs) >= maxConfigsPerTask {
+		return nil, invalidParams("a task must have at most %d push configurations", maxConfigsPerTask)
+	}
+	shown := redacted(c)
+	if err := n.host.Outbox.Add(ctx, keyOf(ref, shown), c.URL, headersOf(c)); err != nil {
+		return nil, rpcError(err)
+	}
+	n.waiting.Add(1)
+	chans.Notify(n.added)
+	return shown, n.remove(ctx, configs, c.ID)
+}
+
+// headersOf returns the headers of a configuration's notification, sorted by name.
+func headersOf(c sdk.PushConfig) (headers []job.Header) {
+	add := func(name, value string) { headers = append(headers, job.Header{Name: name, Value: value}) }
+	if c.Token != "" {
+		add("A2A-Notification-Token", c.Token)
+	}
+	if c.Auth != nil && c.Auth.Credentials != "" {
+		add("Authorization", c.Auth.Scheme+" "+c.Auth.Credentials)
+	}
+	if c.Token != "" {
+		add("X-A2A-Notification-Token", c.Token) // the name in the SDK for Python
+	}
+	return headers
 }
 
 // redacted returns a configuration without its secrets.
@@ -120,7 +171,7 @@ func (n *notifier) CreateTaskPushConfig(ctx context.Context, c *sdk.PushConfig) 
 	if err := n.checkPushConfig(c); err != nil {
 		return nil, err
 	}
-	return n.addPushConfig(ctx, ref, *c)
+	return n.addPushConfig(ctx, ref, *c, false)
 }
 
 // ListTaskPushConfigs implements a2asrv.RequestHandler.
@@ -129,13 +180,12 @@ func (n *notifier) ListTaskPushConfigs(ctx context.Context, request *sdk.ListTas
 	if err != nil {
 		return nil, err
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	configs, err := n.configsOf(ctx, ref)
 	list := &sdk.ListTaskPushConfigResponse{Configs: []*sdk.PushConfig{}}
-	for _, c := range n.configs[ref.jobID] {
-		list.Configs = append(list.Configs, redacted(c.PushConfig))
+	for _, c := range configs {
+		list.Configs = append(list.Configs, c.PushConfig)
 	}
-	return list, nil
+	return list, err
 }
 
 // GetTaskPushConfig implements a2asrv.RequestHandler.
@@ -158,10 +208,9 @@ func (n *notifier) DeleteTaskPushConfig(ctx context.Context, request *sdk.Delete
 	if err != nil {
 		return err
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if configs, ok := n.configs[ref.jobID]; ok {
-		n.configs[ref.jobID] = without(configs, cmp.Or(request.ID, defaultConfigID))
+	configs, err := n.configsOf(ctx, ref)
+	if err != nil {
+		return err
 	}
-	return nil
+	return n.remove(ctx, configs, cmp.Or(request.ID, defaultConfigID))
 }

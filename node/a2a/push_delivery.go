@@ -1,121 +1,90 @@
 package a2a
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
-	"net/http"
+	"maps"
 	"sync"
 	"time"
 
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 
-	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 )
 
 const (
 	// The time between two reads of a job grows from minPollInterval to maxPollInterval.
 	minPollInterval = 50 * time.Millisecond
 	maxPollInterval = 5 * time.Second
-
-	pushTimeout  = 30 * time.Second
-	pushAttempts = 6
-	// firstPushBackoff doubles after each failed attempt.
-	firstPushBackoff = time.Second
+	// scanPauseFactor is the least pause after a scan of the outbox, as a multiple of the scan's duration.
+	scanPauseFactor = 10
+	// maxMissing is how long a notification waits for a task that no node has. The task's node may be down.
+	maxMissing = 24 * time.Hour
 )
 
-// watch waits until a job has finished and notifies the receivers that are configured at that time.
-//
-// watch polls the job. A stream would count as the delivery of the result, and the node would skip the job's durable webhook
-// in favor of a notification that a restart can lose.
-func (n *notifier) watch(jobID string) {
-	for interval := minPollInterval; ctxtime.Sleep(n.stopping, interval); interval = min(interval*5/4, maxPollInterval) {
-		j, err := agentrpc.Get(n.stopping, n.host.Client, jobID, agentrpc.MaxEventBytes)
-		finished := err == nil && j.Status.Ended()
-		configs, done := n.release(jobID, finished || fault.Is(err, fault.NotFound))
-		if !done {
-			continue
-		}
-		if finished {
-			var deliveries sync.WaitGroup
-			for _, c := range configs {
-				deliveries.Go(func() { n.deliver(c, agentrpc.OutcomeOf(j)) })
+// run keeps one watcher for each notification on this node, until ctx ends. Notifications also arrive and leave with
+// a handoff or a takeover, so it scans the outbox.
+func (n *notifier) run(ctx context.Context) {
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
+	watched := make(map[string]context.CancelFunc)
+	for ctx.Err() == nil {
+		began := time.Now()
+		if keys, err := n.host.Outbox.Waiting(ctx); err == nil { // the next scan repeats a failed one
+			n.waiting.Store(int64(len(keys)))
+			maps.DeleteFunc(watched, func(id string, stop context.CancelFunc) bool {
+				if keys[id] == "" {
+					stop()
+				}
+				return keys[id] == ""
+			})
+			for id, key := range keys {
+				if watched[id] == nil {
+					watching, stop := context.WithCancel(ctx)
+					watched[id] = stop
+					watchers.Go(func() { n.watch(watching, id, key) })
+				}
 			}
-			deliveries.Wait()
 		}
+		ctxtime.Sleep(ctx, scanPauseFactor*time.Since(began))
+		select {
+		case <-n.added:
+		case <-time.After(maxPollInterval):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// watch sends a notification once its task has ended. It returns when ctx ends.
+//
+// watch polls the job. A stream would count as the delivery of the result, and the node would skip the job's webhook.
+func (n *notifier) watch(ctx context.Context, id, key string) {
+	c, ok := configOf(key)
+	ref, isTask := parseTaskID(c.TaskID)
+	if !ok || !isTask { // another adapter has added it
 		return
 	}
-}
-
-// release removes and returns the configurations of a job that has ended or has no configuration left. done is false if the
-// job must still be watched.
-func (n *notifier) release(jobID string, ended bool) (configs []pushConfig, done bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	configs = n.configs[jobID]
-	if !ended && len(configs) > 0 {
-		return nil, false
-	}
-	delete(n.configs, jobID)
-	return configs, true
-}
-
-// deliver posts the finished task to one receiver, with retries.
-func (n *notifier) deliver(c pushConfig, outcome agentrpc.Outcome) {
-	ref, _ := parseTaskID(c.TaskID) // addPushConfig has set a valid ID
-	for attempt := 1; ; attempt++ {
-		retry, err := n.post(c, newTask(ref, outcome))
+	seenAt := time.Now()
+	for interval := minPollInterval; ctxtime.Sleep(ctx, interval); interval = min(interval*5/4, maxPollInterval) {
+		j, err := n.host.Client.Peek(ctx, ref.jobID)
+		switch {
+		case !fault.Is(err, fault.NotFound):
+			seenAt = time.Now()
+		case time.Since(seenAt) > maxMissing:
+			_, _ = n.host.Client.Cancel(ctx, id) // the next round repeats it
+		}
+		if err != nil || !j.Status.Ended() {
+			continue
+		}
+		body, err := json.Marshal(sdk.StreamResponse{Event: newTask(ref, agentrpc.OutcomeOf(j))})
 		if err == nil {
-			return
+			err = n.host.Outbox.Send(ctx, id, body)
 		}
-		wait := backoff.Delay(attempt-1, firstPushBackoff, backoff.NoLimit)
-		if !retry || attempt == pushAttempts || !ctxtime.Sleep(n.stopping, wait) {
-			n.host.Logger.Warn("push notification failed", "job_id", outcome.JobID, "attempts", attempt, "error", err)
-			return
+		if err != nil && ctx.Err() == nil {
+			n.host.Logger.Warn("failed to queue a push notification; retrying", "job_id", ref.jobID, "error", err)
 		}
+		interval = maxPollInterval
 	}
-}
-
-// post sends one notification. retry reports whether another attempt may succeed.
-func (n *notifier) post(c pushConfig, task *sdk.Task) (retry bool, err error) {
-	body, err := json.Marshal(sdk.StreamResponse{Event: task})
-	if err != nil {
-		return false, err
-	}
-	ctx, cancel := context.WithTimeout(auth.WithUser(n.stopping, c.user), pushTimeout)
-	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.URL, bytes.NewReader(body))
-	if err != nil {
-		return false, err
-	}
-	request.Header.Set("Content-Type", "application/json")
-	if c.Token != "" {
-		request.Header.Set("A2A-Notification-Token", c.Token)
-		request.Header.Set("X-A2A-Notification-Token", c.Token) // the name in the SDK for Python
-	}
-	if c.Auth != nil && c.Auth.Credentials != "" {
-		request.Header.Set("Authorization", c.Auth.Scheme+" "+c.Auth.Credentials)
-	}
-	response, err := n.host.Outbound.RoundTrip(request)
-	if err != nil {
-		var blocked *egress.BlockedError
-		return !errors.As(err, &blocked), err
-	}
-	_, _ = io.Copy(io.Discard, io.LimitReader(response.Body, outbound.MaxReceiverBytes)) // only to reuse the connection
-	_ = response.Body.Close()
-	status := response.StatusCode
-	if status/100 == 2 {
-		return false, nil
-	}
-	retry = status >= http.StatusInternalServerError || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests
-	return retry, fmt.Errorf("the receiver responded with status %d", status)
 }

@@ -3,7 +3,6 @@ package a2a_test
 import (
 	"encoding/json"
 	"errors"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,6 +11,11 @@ import (
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 
 	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/a2a"
+	"github.com/aquifer-fleet/aquifer/node/adapter"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
@@ -135,12 +139,67 @@ func TestPushToANameWithABlockedAddressIsNotSent(t *testing.T) {
 		request := get(api.URL("/"))
 		request.Config.PushConfig = &sdk.PushConfig{URL: "http://innocent.test/"}
 		send(t, connect(t, f, n), request)
+		time.Sleep(30 * time.Second)
+		failed := 0
+		for j, err := range n.Client().List(t.Context(), client.Query{UserID: job.NotificationUser}) {
+			if err == nil && j.Webhook.Attempts == 1 && j.Webhook.State != job.WebhookDelivered {
+				failed++
+			}
+		}
+		if len(blocked.Requests()) != 0 || failed != 1 {
+			t.Errorf("the blocked server got %d requests, and %d deliveries failed", len(blocked.Requests()), failed)
+		}
+	})
+}
+
+func TestPushSurvivesARestart(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+		api, push, n := f.Target("api.test"), f.Target("push.test"), startNode(f, "a")
+		api.Reply(nodetest.Text("pong"))
+		request := message(fields{"method": "GET", "url": api.URL("/"), "delay_ms": 60_000})
+		request.Config.PushConfig = &sdk.PushConfig{URL: push.URL("/done"), Token: "t1"}
+		id := send(t, connect(t, f, n), request).ID
+		n.Kill(nodetest.PowerCut)
+		n.Start()
+		query := &sdk.GetTaskPushConfigRequest{Tenant: "ada", TaskID: id}
+		if config, err := connect(t, f, n).GetTaskPushConfig(t.Context(), query); err != nil || config.Token != job.Redacted {
+			t.Errorf("the configuration is %+v, %v", config, err)
+		}
 		time.Sleep(time.Hour)
-		logged := slices.ContainsFunc(n.Log(), func(line string) bool {
-			return strings.Contains(line, "push notification failed") && strings.Contains(line, "attempts=1") && strings.Contains(line, "egress guard")
-		})
-		if len(blocked.Requests()) != 0 || !logged {
-			t.Errorf("the blocked server got %d requests, and the log is %q", len(blocked.Requests()), n.Log())
+		got := push.Requests()
+		if len(got) != 1 || pushed(t, got[0]) != "task completed [200 pong]" || got[0].Header.Get("A2A-Notification-Token") != "t1" {
+			t.Errorf("the receiver got %v", got)
+		}
+	})
+}
+
+func TestPushConfigsAreSharedByAClusterAndSurviveAHandoff(t *testing.T) {
+	fixture.RunCluster(t, "gossip", 2, func(t *testing.T, r *fixture.Cluster) {
+		for _, n := range r.Nodes {
+			n.Stop()
+			n.Adapters = func() []adapter.Adapter { return []adapter.Adapter{a2a.New(a2a.Config{})} }
+			n.Start()
+			time.Sleep(10 * time.Second)
+		}
+		push := r.Fleet.Target("push.test")
+		r.Target.Reply(nodetest.Text("pong"))
+		first, second := connect(t, r.Fleet, r.Nodes[0]), connect(t, r.Fleet, r.Nodes[1])
+		id := send(t, first, message(fields{"method": "GET", "url": r.Target.URL("/"), "delay_ms": 120_000})).ID
+		for _, name := range []string{"kept", "deleted"} {
+			config := &sdk.PushConfig{Tenant: "ada", TaskID: id, ID: name, URL: push.URL("/" + name)}
+			if _, err := first.CreateTaskPushConfig(t.Context(), config); err != nil {
+				t.Fatal(err)
+			}
+		}
+		deletion := &sdk.DeleteTaskPushConfigRequest{Tenant: "ada", TaskID: id, ID: "deleted"}
+		if err := second.DeleteTaskPushConfig(t.Context(), deletion); err != nil {
+			t.Fatal(err)
+		}
+		r.Nodes[0].Stop()
+		time.Sleep(5 * time.Minute)
+		got := push.Requests()
+		if len(got) != 1 || got[0].Path != "/kept" || pushed(t, got[0]) != "task completed [200 pong]" {
+			t.Errorf("the receiver got %v", got)
 		}
 	})
 }

@@ -76,7 +76,7 @@ func (a *agent) submit(ctx context.Context, request *sdk.SendMessageRequest) (ta
 		ref.user = user
 	}
 	if push != nil {
-		if _, err := a.addPushConfig(ctx, ref, *push); err != nil {
+		if _, err := a.addPushConfig(ctx, ref, *push, !receipt.Duplicate); err != nil {
 			return ref, nil, err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // Adapter connects one protocol to one node. The node calls Attach once and then Run once.
@@ -37,6 +38,8 @@ type Host struct {
 	// CheckCallback returns an error if a client may not register url as a callback. CheckCallback applies the rules for
 	// a job's webhook_url and the egress guard. Outbound checks the addresses behind a host name when it connects.
 	CheckCallback func(url string) error
+	// Outbox stores notifications, and delivers them as webhooks.
+	Outbox Outbox
 	// Logger writes to the node's log.
 	Logger *slog.Logger
 	// MaxBodyBytes is the size limit of a submission, or 0 if there is no limit.
@@ -45,6 +48,19 @@ type Host struct {
 	Memory Memory
 	// TokenRequired reports whether the node requires an API token on routes that are not public.
 	TokenRequired bool
+}
+
+// Outbox stores notifications whose bodies are not known yet. Each is a delayed job of job.NotificationUser, so it
+// survives a restart, moves to another node in a handoff, and can be listed and cancelled with Host.Client.
+type Outbox interface {
+	// Add stores a notification under a new idempotency key, which may describe it.
+	// If ctx has a User, the notification reaches only what that user's jobs do.
+	Add(ctx context.Context, key, url string, headers []job.Header) error
+	// Waiting returns the idempotency keys of this node's unsent notifications, by their IDs.
+	Waiting(ctx context.Context) (map[string]string, error)
+	// Send gives a notification its JSON body, and queues its delivery. It may do nothing while the notification is
+	// being moved, so the caller must repeat it as long as Waiting returns the ID.
+	Send(ctx context.Context, id string, body []byte) error
 }
 
 // Memory is a memory budget. It is safe for concurrent use.

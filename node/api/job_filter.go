@@ -227,5 +227,5 @@ func (c conditions) matchesReceiver(j *job.Job) bool {
 func (c conditions) mayRedrive(s job.Snapshot) bool {
 	st, inBatch := s.State, s.Job.Request.BatchLine != nil || s.Job.IsRecord()
 	return st.Phase().Ended() && st.RedrivenAs.IsZero() && !s.Job.Voided(st) && s.Job.Request.Withheld == nil && !inBatch &&
-		(c.reason != "" || !st.Cancelled()) && (st.Reason != job.ReasonResultLost || c.reason == job.ReasonResultLost)
+		!s.Job.IsNotification() && (c.reason != "" || !st.Cancelled()) && (st.Reason != job.ReasonResultLost || c.reason == job.ReasonResultLost)
 }

@@ -32,5 +32,5 @@ func FirstRecordID() ID { return ID{0xff, 0xff, 0xff, 0xff, 0xff, 0xff} }
 // InLedger reports whether a job that ends in state s enters the ledger. The jobs of a batch do not, because drain mode deletes what
 // it has reported.
 func (j *Job) InLedger(s State) bool {
-	return !j.Voided(s) && j.Request.BatchLine == nil && !j.IsRecord()
+	return !j.Voided(s) && j.Request.BatchLine == nil && !j.IsRecord() && !j.IsNotification()
 }

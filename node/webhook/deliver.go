@@ -48,6 +48,8 @@ type Call struct {
 	WriteBody func(io.Writer) error
 	// Confined and PublicOnly are those of job.Request.
 	Confined, PublicOnly bool
+	// Unsigned is set for an adapter's notification, whose receiver expects no handshake.
+	Unsigned bool
 }
 
 // Observer is notified of a delivery that is recorded as delivered or failed. It must not block.
@@ -212,7 +214,8 @@ func (d *Deliverer) prepare(ctx context.Context, t Turn) (c Call, s job.Snapshot
 	switch {
 	case s.Webhook.Phase() != job.WebhookPending:
 		return Call{}, s, Settled
-	case s.Job.Voided(s.State): // the job was discarded: its client got an error or was sent to another region
+	case s.Job.Voided(s.State), // the job was discarded: its client got an error or was sent to another region
+		s.Job.IsNotification() && s.State.Phase() != job.Completed:
 		o = d.persist(ctx, t.Entry.ID, "skip", func() error {
 			return d.Store.Settle(context.WithoutCancel(ctx), t.Entry.ID, job.Webhook{State: job.WebhookSkipped})
 		})
@@ -221,7 +224,7 @@ func (d *Deliverer) prepare(ctx context.Context, t Turn) (c Call, s job.Snapshot
 	id, q := DeliveryID(s.Job.ID), &s.Job.Request
 	return Call{
 		URL: q.WebhookURL, ID: id, Headers: headers(id, s), Extra: t.Headers, Body: c.Body, WriteBody: c.WriteBody,
-		Confined: q.Confined, PublicOnly: q.PublicOnly,
+		Confined: q.Confined, PublicOnly: q.PublicOnly, Unsigned: s.Job.IsNotification(),
 	}, s, 0
 }
 
@@ -247,6 +250,12 @@ func (d *Deliverer) setBody(ctx context.Context, c *Call, s job.Snapshot) (err e
 		case err != nil || len(payload) <= len(r.Body): // the store has no more than s does
 			payload = nil
 		}
+	}
+	if r := s.State.Result; r != nil && s.Job.IsNotification() {
+		if c.Body = payload; payload == nil {
+			c.Body = r.Body
+		}
+		return nil
 	}
 	if len(payload) > streamedBytes {
 		c.WriteBody = func(w io.Writer) error { return writeBody(w, s, payload) }

@@ -165,7 +165,7 @@ func (s *WebhookSender) Send(ctx context.Context, c webhook.Call) (reply webhook
 	}
 	delivery := signing.Delivery{Origin: origin, ID: c.ID, Load: func() ([]byte, error) { return body.load(ctx) }}
 	delivery.Body, delivery.File = body.forms()
-	err := s.Signer.Deliver(ctx, delivery, func(signature []job.Header, signed []byte) int {
+	send := func(signature []job.Header, signed []byte) int {
 		call := dispatch.Call{
 			Method: http.MethodPost, URL: c.URL, Timeout: timeout,
 			Headers: c.Headers, Extra: append(slices.Clip(c.Extra), signature...),
@@ -183,8 +183,10 @@ func (s *WebhookSender) Send(ctx context.Context, c webhook.Call) (reply webhook
 			reply.ConnectError = out.Reason()
 		}
 		return out.Status
-	})
-	if err != nil { // the signer has logged the cause
+	}
+	if c.Unsigned {
+		send(nil, nil)
+	} else if s.Signer.Deliver(ctx, delivery, send) != nil { // the signer has logged the cause
 		return webhook.Reply{Class: job.Internal}
 	}
 	return reply
