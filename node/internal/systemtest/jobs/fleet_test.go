@@ -128,7 +128,7 @@ func TestWatchSurvivesACrash(t *testing.T) {
 				if j := s.Settled(id); j.Status != job.Completed {
 					t.Errorf("the job went %s", fixture.Story(j))
 				}
-			}, fixture.Flushed)
+			})
 		})
 	}
 }
@@ -155,7 +155,7 @@ func TestPerRequestDurability(t *testing.T) {
 				if j := s.Get(safe.JobID); j.Status != job.Completed {
 					t.Errorf("the job went %s", fixture.Story(j))
 				}
-			})
+			}, fixture.Flushed)
 		})
 	}
 }
