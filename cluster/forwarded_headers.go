@@ -11,7 +11,7 @@ func passThroughHeaders() []string {
 		"Content-Type", "Accept", "Last-Event-Id", "Idempotency-Key", "Traceparent", "Tracestate",
 		"X-Aqueduct-Account-Queue", "X-Aquifer-Account-Queue", "X-Aqueduct-Max-Retries", "X-Aquifer-Max-Retries",
 		"X-Aqueduct-Durability", "X-Aquifer-Durability", "X-Aqueduct-Webhook-Max-Retries", "X-Aquifer-Webhook-Max-Retries",
-		"X-Aqueduct-Priority", "X-Aquifer-Priority", "X-Aqueduct-Order-Key", "X-Aquifer-Order-Key",
+		"X-Aqueduct-Priority", "X-Aquifer-Priority", "X-Aqueduct-Order-Key", "X-Aquifer-Order-Key", "X-Aqueduct-Awaited",
 		"X-Aqueduct-Api-Key", "X-Aqueduct-Credentials", "X-Aqueduct-Admin", "X-Aqueduct-Confined", "X-Aqueduct-Stream-Secret",
 	}
 }

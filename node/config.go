@@ -243,7 +243,10 @@ func (c *Config) cooldown() pace.Cooldown {
 
 // jobRules returns the rules against which new jobs are validated.
 func (c *Config) jobRules() job.Rules {
-	return job.Rules{URLDomains: c.AllowedURLDomains, WebhookDomains: c.AllowedWebhookDomains, SharedScope: c.SharedIdempotencyEnabled}
+	return job.Rules{
+		URLDomains: c.AllowedURLDomains, WebhookDomains: c.AllowedWebhookDomains, SharedScope: c.SharedIdempotencyEnabled,
+		BriefRetries: c.Drain.Enabled, // the next tenant waits for the node
+	}
 }
 
 // PebbleConfig configures the built-in Pebble store.

@@ -221,7 +221,7 @@ func TestChangedCertificateNeedsNoReload(t *testing.T) {
 
 func TestTheSameFileKeepsItsDigest(t *testing.T) {
 	c := Config{Routes: map[string]Route{"a": {Backends: &[]Backend{{}}}}}
-	if sum := c.fileSum(); hex.EncodeToString(sum[:8]) != "87b7526fec8f7c22" {
+	if sum := c.fileSum(); hex.EncodeToString(sum[:8]) != "ddece2e37bec9a0b" {
 		t.Errorf("got %x; give the digests in drift.message a new field number, once in each release", sum[:8])
 	}
 }

@@ -143,6 +143,7 @@ func (h *handler) routeChunk(w http.ResponseWriter, r *http.Request, chunk []*ba
 func (h *handler) acceptBatchJob(ctx context.Context, j *batchJob) {
 	r, s := j.r.WithContext(ctx), j.Submission
 	s.DirectOnly = false
+	h.extendRetries(r, s.Request)
 	var got intake.Receipt
 	var err error
 	local := func(ctx context.Context) bool {

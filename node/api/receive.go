@@ -42,6 +42,8 @@ func (h *handler) routeBuffered(w http.ResponseWriter, r *http.Request, proxied 
 	}
 	if proxied {
 		r = h.markIfSafe(r, s.Request)
+	} else {
+		h.extendRetries(r, s.Request)
 	}
 	if status := h.forward(w, r, s.Request, *body); status != 0 {
 		return nil, status

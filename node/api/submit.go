@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -50,6 +51,13 @@ func (h *handler) submit(w http.ResponseWriter, r *http.Request) int {
 		return status
 	}
 	return h.submitted(w, r, got, err)
+}
+
+// extendRetries gives long retries to a job that sets none, unless something waits for it.
+func (h *handler) extendRetries(r *http.Request, q *job.Request) {
+	if q.DefaultRetries && !q.Ordered() && !h.Rules.BriefRetries && len(r.Header[delivery.AwaitedHeader]) == 0 {
+		q.MaxRetries = delivery.JobRetries
+	}
 }
 
 // submitted responds with the result of Intake.Submit.

@@ -148,7 +148,8 @@ func TestSubmitReadsHeadersUnderBothPrefixes(t *testing.T) {
 		retries    int
 		durability store.Durability
 	}{
-		{nil, 4, store.Default},
+		{nil, 14, store.Default},
+		{[]string{"X-Aqueduct-Order-Key", "a"}, 4, store.Default},
 		{[]string{"X-Aqueduct-Max-Retries", " 7 ", "X-Aqueduct-Durability", "sync"}, 7, store.Sync},
 		{[]string{"X-Aquifer-Max-Retries", "-1", "X-Aquifer-Durability", "flush"}, -1, store.Flush},
 		{[]string{"X-Aqueduct-Max-Retries", "7", "X-Aquifer-Max-Retries", "8"}, 7, store.Default},

@@ -16,6 +16,8 @@ type Rules struct {
 	SharedScope                bool // idempotency_scope "shared" is allowed
 	// Pools allows pool_id.
 	Pools bool
+	// BriefRetries keeps DefaultMaxRetries for jobs from POST /jobs too.
+	BriefRetries bool
 }
 
 // Decode parses and validates a request. It is Parse followed by Draft.Request.

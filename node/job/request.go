@@ -132,7 +132,7 @@ const UnsetTimeout = -1
 
 // Limits and defaults of a request.
 const (
-	DefaultMaxRetries        = 4
+	DefaultMaxRetries        = 4 // POST /jobs gives most jobs 14
 	DefaultWebhookMaxRetries = 10
 	MinMaxRetries            = -1
 	MaxMaxRetries            = 100

@@ -24,8 +24,9 @@ func (s *server) addTools(enqueue schema) {
 	}, handle(s.enqueue))
 	s.sdk.AddTool(&sdk.Tool{
 		Name: "aquifer_wait_job", InputSchema: waitSchema(), Annotations: readOnly,
-		Description: "Wait until a job has finished and return the API's response. Status completed means that the API responded; " +
-			"check response_status. Status failed comes with a reason. If timed_out is true, the job is still queued: call again. " +
+		Description: "Wait until a job has finished and return the API's response. A GET completes even with a 404. " +
+			"Status failed comes with a reason, and with the response if there was one. " +
+			"If timed_out is true, the job is still queued: call again. " +
 			"With target_down, the API is down, and the job waits for it.",
 	}, handle(s.wait))
 	s.sdk.AddTool(&sdk.Tool{

@@ -36,6 +36,9 @@ func TestWaitReportsProgressAndReplacesTheWebhook(t *testing.T) {
 		if r := a.call("aquifer_wait_job", args{"job_id": id}); r.Status != "completed" || r.ResponseStatus != 200 || r.Body != "<pong>" || r.TimedOut {
 			t.Errorf("wait returned %+v", r)
 		}
+		if j, err := n.Client().Get(t.Context(), id); err != nil || j.MaxRetries != 4 {
+			t.Errorf("an agent's job has %d retries: %v", j.MaxRetries, err)
+		}
 		n.WaitIdle()
 		progress := a.progressMessages()
 		for _, want := range []string{"queued", "attempt 1 failed and will be retried: upstream returned 503", "attempt 2 started"} {

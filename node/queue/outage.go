@@ -13,7 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
-// Work that has at least the default retries waits out an outage of its target. Only its Runner has read a job, so each job gets a
+// Work that has at least 4 retries (10 for a webhook) waits out an outage of its target. Only its Runner has read a job, so each job gets a
 // permit first. If hold.Outage does not admit it, it is suspended beside its tenant queue, and other work passes. It returns to its
 // position for a trial, or when the hold ends.
 
@@ -78,9 +78,7 @@ func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorCl
 	target.mu.Lock()
 	defer target.mu.Unlock()
 	now := time.Now()
-	if known := target.q.cfg.KnownHosts; known != nil && !o.Known {
-		o.Known = known.Has(target.name)
-	}
+	o.Known = target.hasResponded()
 	v := o.Fail(w, attempt, now, rand.Float64())
 	if v.ChargeFirst && s.State.Uncharged > 0 {
 		s.State.Uncharged--
@@ -91,6 +89,19 @@ func (t *Turn) ReportFailure(s *job.Snapshot, sig pace.Signal, class job.ErrorCl
 	t.expectedFailure = v.Expected
 	target.outageChanged(now)
 	return v.Held.Since, v.Free
+}
+
+// HostHasResponded reports whether the permit's host has responded to any node.
+func (t *Turn) HostHasResponded() bool {
+	target := t.place.tenantQueue.target
+	target.mu.Lock()
+	defer target.mu.Unlock()
+	return target.hasResponded()
+}
+
+func (t *target) hasResponded() bool {
+	known := t.q.cfg.KnownHosts
+	return t.outage.Known || known != nil && known.Has(t.name)
 }
 
 // ReportOwnFailure records, before Release, that the job rejects its response. Such a response neither starts nor ends an outage.

@@ -8,13 +8,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
-// isPatient reports whether work has at least the default retries. Other work does not wait for a target that is down.
+// isPatient reports whether work has at least 4 retries, or 10 for a webhook. Other work does not wait for a target that is down.
 func (t *Turn) isPatient(s *job.Snapshot) bool {
 	retries, usual := t.Delivery().WebhookRetries(s.Job), job.DefaultWebhookMaxRetries
 	if t.place.tenantQueue.target.q.cfg.Line == job.Calls {
@@ -119,7 +120,12 @@ func (t *Turn) work(s *job.Snapshot) hold.Work {
 		tried--
 	}
 	w.Capped, w.Deadline = !r.DefaultRetries, time.UnixMilli(s.Job.Deadline)
-	w.Spare = max(t.Delivery().Apply(*s).Job.AttemptsAllowed(s.State)-tried-1, 0)
+	applied := t.Delivery().Apply(*s)
+	w.Endures = delivery.Endures(applied.Job)
+	if n := len(s.State.Attempts); n > 0 {
+		applied = t.Delivery().ApplyAfter(*s, s.State.Attempts[n-1])
+	}
+	w.Spare = max(applied.Job.AttemptsAllowed(s.State)-tried-1, 0)
 	_, w.InGrace = s.Job.Throttled(s.State, time.Now())
 	return w
 }

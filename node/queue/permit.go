@@ -86,6 +86,9 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 	}
 	now := time.Now()
 	t.markReleased(turn, now)
+	if turn.isTimed() {
+		t.attempts.add(now.Sub(turn.slot.Started()))
+	}
 	t.q.counts.metrics.countHints(&s)
 	if turn.place.tenantQueue.shared() { // one tenant's Retry-After must not pause the others in a shared queue
 		s.RetryAfter = pace.RetryAfter{}
@@ -110,6 +113,7 @@ func (t *target) release(turn *Turn, s pace.Signal) {
 
 func (t *target) markReleased(turn *Turn, now time.Time) {
 	turn.released, turn.place.turn = true, nil
+	t.attempts.firstAt = time.Time{}
 	if t.outage.End(turn.Entry.ID, turn.path, now.Sub(cmp.Or(turn.slot.Started(), now))) {
 		t.outageChanged(now)
 	}

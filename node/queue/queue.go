@@ -91,6 +91,7 @@ type Queue struct {
 	cachedBytes atomic.Int64 // bytes of cached job snapshots
 	decoding    contentcoding.Limiter
 	held        atomic.Pointer[heldBacklog]
+	finishBy    atomic.Pointer[time.Time] // nil until the node stops
 
 	busy atomic.Bool // Run is active, until its last goroutine has ended
 	// run is non-nil while permits may be issued. A target loads it under its own lock. After clearing run and taking a

@@ -80,7 +80,7 @@ func (q *Queue) SetLeaving(lane job.Lane, leaving bool) {
 // would abort the last lines that it has started.
 func (l *tenantQueue) stopped() bool {
 	q := l.target.q
-	if l.leaving || q.keepsBacklog() && !l.tenant.InMemory() {
+	if l.leaving || q.keepsBacklog() && !l.tenant.InMemory() || !l.holdsCalls && l.target.isOutOfTime() {
 		return true
 	}
 	return l.tenant.Name().HoldsBatchLines() && q.cfg.Draining != nil && q.cfg.Draining()

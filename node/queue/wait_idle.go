@@ -55,7 +55,7 @@ func (t *target) canProgress(by time.Time, bounded bool) bool {
 	}
 	now := time.Now()
 	switch brief, _ := t.outage.age(now); {
-	case t.paused, t.q.keepsBacklog():
+	case t.paused, t.q.keepsBacklog(), t.isOutOfTime():
 		return false
 	case brief && t.backlog > 0:
 		return true

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
 )
@@ -39,14 +40,16 @@ func (p Policy) Next(
 		next, uncharged = s.Job.Throttled(s.State, now)
 	}
 	failures := s.State.Retries() - s.State.Uncharged
-	if s.Job.Request.MaxRetries < 0 { // the end of a hold must not begin an endless back-off again
+	endures := delivery.Endures(s.Job)
+	if endures || s.Job.Request.MaxRetries < 0 { // the end of a hold must not begin a long back-off again
 		failures = max(failures, serverFailures(s.State))
 	}
 	if uncharged {
 		failures = s.State.Uncharged
 		p.BackoffMax = min(p.BackoffMax, throttledBackoffMax)
 	}
-	return next, p.AfterFailure(failures, throttled, hint, jitter), s.State.Tried < s.Job.AttemptsAllowed(next)
+	mayShorten := throttled && (uncharged || !endures) // a short Retry-After must not spend long retries in seconds
+	return next, p.AfterFailure(failures, mayShorten, hint, jitter), s.State.Tried < s.Job.AttemptsAllowed(next)
 }
 
 // serverFailures counts the recorded attempts that a server or its proxy has failed, free ones included.

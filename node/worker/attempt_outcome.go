@@ -115,12 +115,16 @@ func (p Policy) completed(d decision, out dispatch.Outcome) decision {
 	return d
 }
 
-// failed finishes the job as failed, with the response as its result if there was one. Only completed jobs keep the content
+// failed finishes the job as failed, with the response as its result if there was one. It does not keep the content
 // type.
 func (p Policy) failed(d decision, out dispatch.Outcome) decision {
 	d = p.ended(d, out)
-	d.end.Status, d.end.Keep, d.end.Reason = job.Failed, p.FailedTTL.Milliseconds(), d.reason
+	p.markFailed(d)
 	return d
+}
+
+func (p Policy) markFailed(d decision) {
+	d.end.Status, d.end.Keep, d.end.Reason = job.Failed, p.FailedTTL.Milliseconds(), d.reason
 }
 
 func (p Policy) ended(d decision, out dispatch.Outcome) decision {

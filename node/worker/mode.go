@@ -69,8 +69,13 @@ func (m queuedMode) request(run *jobRun) {
 }
 
 func (m queuedMode) decide(run *jobRun, _ sink.State) decision {
-	s := run.withTargetRetries(run.Snapshot)
-	return m.w.Policy.decide(retry.Policy.Next, s, run.outcome, run.signal.RetryAfter, rand.Float64())
+	p, s := m.w.Policy, run.withRetriesAfterAttempt()
+	d := p.decide(retry.Policy.Next, s, run.outcome, run.signal.RetryAfter, rand.Float64())
+	if d.end != nil && d.end.Status == job.Completed && run.turn.Delivery().FailsWrite(s, run.outcome.Status) {
+		d = d.withReason(run.outcome)
+		p.markFailed(d)
+	}
+	return d
 }
 
 func (m queuedMode) report(run *jobRun, a Answer) {

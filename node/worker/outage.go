@@ -1,6 +1,9 @@
 package worker
 
-import "github.com/aquifer-fleet/aquifer/node/pace"
+import (
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
+	"github.com/aquifer-fleet/aquifer/node/pace"
+)
 
 // awaitsTarget reports whether a job must not start, because its target is down. One that is cancelled goes on, to end. A route's
 // call for which a client waits is not held here, but a queued job of POST /proxy is.
@@ -18,5 +21,8 @@ func (w *Worker) reportFailure(run *jobRun, whole *pace.Signal) {
 		sig.ConnectError = truncateReason(run.outcome.Reason())
 	}
 	since, free := run.turn.ReportFailure(&run.Snapshot, sig, run.outcome.Class)
-	run.uncharged, run.held = free, !since.IsZero() && !sig.Throttled
+	run.uncharged = free
+	// The hold ends a backoff at a restart or after any success. That must not spend long retries in less than their time.
+	keepsBackoff := !free && delivery.Endures(run.withRetriesAfterAttempt().Job)
+	run.held = !since.IsZero() && !sig.Throttled && !keepsBackoff
 }

@@ -28,6 +28,7 @@ func (n *Node) Shutdown(grace time.Duration) error {
 	workEnded, featuresEnded := make(chan struct{}), make(chan struct{})
 	calls.begin()
 	n.Draining.Store(true)
+	n.announceCut(plan.work, min(n.Quiesce, grace/2))
 	awaitFeatures := n.drainFeatures(workCtx)
 	log.Info("draining", "timeout", limit.String(), "call_timeout", calls.limit.String())
 

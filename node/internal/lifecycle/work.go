@@ -41,6 +41,15 @@ func (n *Node) finishWork(ctx context.Context, calls *callDrain, work *sync.Wait
 	chans.Await(last, handed)
 }
 
+// announceCut passes the time at which attempts are cut to the queues. A handoff cuts them early: see awaitAttempts.
+func (n *Node) announceCut(workEnd time.Time, quiesce time.Duration) {
+	if n.hasSuccessors() {
+		workEnd = workEnd.Add(-max(time.Until(workEnd)-quiesce, 0) / 2)
+	}
+	n.Jobs.FinishBy(workEnd)
+	n.Webhooks.FinishBy(workEnd)
+}
+
 // emptyQueues hands the work off to peers. Without peers it waits for the work to finish, and then checks for peers again.
 // It returns at the latest when ctx ends.
 func (n *Node) emptyQueues(ctx context.Context) {

@@ -57,6 +57,7 @@ func (f *File) setLimits(d document) {
 			t.HoldWhileDown = 0
 		}
 		t.Require2xx, t.MaxConcurrentPerTenant = false, 0
+		t.AllowNon2xx = false
 		if d.Webhooks.MaxRetries == nil {
 			t.MaxRetries, t.HasMaxRetries = 0, false
 		}
@@ -87,7 +88,10 @@ func (b block) applyTo(t targets.Target) targets.Target {
 	assign(&t.Shared, b.Shared)
 	assign(&t.Metering.CostPerMinute, b.CostPerMinute)
 	assign(&t.Metering.LearnLimits, b.LearnLimits)
-	assign(&t.Require2xx, b.Require2xx)
+	if b.Require2xx != nil {
+		t.Require2xx = *b.Require2xx
+		t.AllowNon2xx = !t.Require2xx
+	}
 	assign(&t.MaxConcurrentPerTenant, b.MaxConcurrentPerTenant)
 	if b.MaxRetries != nil {
 		t.MaxRetries, t.HasMaxRetries = *b.MaxRetries, true

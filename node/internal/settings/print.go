@@ -92,7 +92,7 @@ func formatTarget(t targets.Target) string {
 	optional(t.TenantHints, "hint_scope", hintScopeTenant)
 	optional(t.HoldWhileDown > 0 || t.NoDefaultHold, "hold_while_down", formatFloat(t.HoldWhileDown.Seconds()))
 	optional(t.HasMaxRetries, "max_retries", strconv.Itoa(t.MaxRetries))
-	optional(t.Require2xx, "require_2xx", "true")
+	optional(t.Require2xx || t.AllowNon2xx, "require_2xx", strconv.FormatBool(t.Require2xx))
 	optional(t.MaxConcurrentPerTenant > 0, "max_concurrent_per_tenant", strconv.Itoa(t.MaxConcurrentPerTenant))
 	return text + "}"
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -52,11 +53,13 @@ func CallbackCheck(rules job.Rules, guard *egress.Client) func(string) error {
 
 // Isolate hides the values of a request's context from api, except for the user of a user token. An adapter calls the API with the
 // context of its own HTTP request, and the API would otherwise take that request's connection and peer signature for those of the call.
+// Isolate also marks the call as one for which an agent waits.
 func Isolate(api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithCancel(auth.WithUser(context.Background(), auth.User(r.Context())))
 		defer cancel()
 		defer context.AfterFunc(r.Context(), cancel)()
+		r.Header.Set(delivery.AwaitedHeader, "true")
 		api.ServeHTTP(w, r.WithContext(ctx)) //nolint:contextcheck // ctx follows the request's cancellation
 	})
 }

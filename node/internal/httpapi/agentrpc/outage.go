@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/progress"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -22,7 +23,7 @@ const (
 )
 
 // describeOutage returns why a job waits for a target that is down, and since when. A job that has failed an attempt, and has long
-// retries from its target's entry, counts too. describeOutage returns "" for any other job.
+// retries, counts too. describeOutage returns "" for any other job.
 func describeOutage(j *client.Job) (text string, since time.Time) {
 	const format = "The target has been down since %s. The job stays queued. Last error: %s"
 	var cause string
@@ -39,6 +40,7 @@ func describeOutage(j *client.Job) (text string, since time.Time) {
 func describeRetries(j *client.Job) (text string, since time.Time) {
 	const format = "The job's attempts have failed since %s. It stays queued, and is retried. Last error: %s"
 	long := j.RetriesFromTarget && (j.MaxRetries < 0 || j.MaxRetries > job.DefaultMaxRetries)
+	long = long || j.MaxRetries == delivery.JobRetries // an agent may wait for a job from POST /jobs
 	if !long || j.Status.Ended() || len(j.Attempts) == 0 {
 		return "", since
 	}

@@ -1,5 +1,5 @@
 // Package delivery holds what an entry of the YAML file says about delivering jobs and webhooks: max_retries, require_2xx and
-// max_concurrent_per_tenant.
+// max_concurrent_per_tenant. defaults.go has the rules for jobs whose entry says nothing.
 //
 // The rules are never stored with a job. Each attempt reads them, so that a reload reaches the jobs that already wait.
 //
@@ -17,7 +17,8 @@ type Rules struct {
 	MaxRetries             int // -1 means no limit
 	HasMaxRetries          bool
 	Require2xx             bool
-	MaxConcurrentPerTenant int // 0 means no limit
+	AllowNon2xx            bool // require_2xx is set to false
+	MaxConcurrentPerTenant int  // 0 means no limit
 }
 
 // Covers reports whether a target's rules apply to a job. They do not if a client or a batch expects the target's own response.
@@ -32,12 +33,11 @@ func (r Rules) SetsRetries(j *job.Job) bool {
 
 // Apply returns s with the job's retries in effect. The result must not be stored.
 //
-// At least the default number keeps the default's free attempts, so that a higher number is never less patient. A lower number acts
+// With at least job.DefaultMaxRetries, the job keeps the free attempts of the default. A lower number acts
 // as if the job had set it.
 func (r Rules) Apply(s job.Snapshot) job.Snapshot {
 	if r.SetsRetries(s.Job) {
-		s.Job = new(*s.Job)
-		s.Job.Request.MaxRetries = r.MaxRetries
+		s = WithRetries(s, r.MaxRetries)
 		s.Job.Request.DefaultRetries = r.MaxRetries < 0 || r.MaxRetries >= job.DefaultMaxRetries
 	}
 	return s

@@ -70,6 +70,7 @@ type Work struct {
 	Bytes      int64     // what it takes in the store
 	Spare      int       // attempts that it has left before its last
 	Capped     bool      // it has its own number of retries, which caps the attempts that connect
+	Endures    bool      // its retries outlast grace, unless its connections break
 	InGrace    bool      // a throttled attempt uses no retry
 	Deadline   time.Time // zero if it has none
 }

@@ -25,7 +25,7 @@
 //
 // # Which work is held
 //
-// Work is held only if it has at least the default retries, and its host is named in the YAML file or has responded to
+// Work is held only if it has 4 retries or more (10 for a webhook), and its host is in the YAML file or has responded to
 // any node (package knownhosts). After a failure of TLS, the host must have responded. Each failure of other work uses
 // a retry. Held work pays for an otherwise free failure in three cases:
 //
@@ -35,9 +35,11 @@
 //     toward an outage.
 //
 // A new job is tried once before it is held, because the earlier jobs may have been at fault. Only after ten jobs in a
-// row could not connect are new ones held untried. One or two jobs that reach only a proxy prove no outage, and are
-// held for ten minutes. A job leaves the hold 20 s before its deadline, to use its remaining retries. The time of a
-// hold keeps running through a restart.
+// row could not connect are new ones held untried. One or two jobs that reach only a proxy prove no outage. They
+// are held for ten minutes, unless they have 14 retries for that failure. A job leaves the hold 20 s before its
+// deadline, to use its remaining retries. The time of a hold keeps running through a restart.
+//
+// A job with 14 retries waits for its whole backoff after each attempt that uses one, so a hold only adds patience.
 //
 // # Trials
 //
@@ -47,8 +49,8 @@
 // Trials that use a retry are spread over the hold, at most five minutes apart, and skip jobs that have only one retry
 // left. If all held jobs are down to their last, one of them is sent every five minutes, and may fail.
 //
-// Bad jobs that are the only ones for their path look like an outage. Three that always get 504 fail after 20 to 30
-// minutes, and ten that get 500 after 40 to 60.
+// Bad jobs that are the only ones for their path look like an outage. With 4 retries, three that always get 504 fail
+// after 20 to 30 minutes, and ten that get 500 after 40 to 60.
 package hold
 
 import "time"

@@ -75,7 +75,13 @@ type record struct {
 	count    int // failures of attempts that have connected
 	free     int // those of them that have used no retry
 	backoff  time.Duration
+	endures  bool // see Work.Endures
 	held     bool // it has been among the held items
+}
+
+// needsGrace reports whether a job that has reached only a proxy would use up its retries within seconds.
+func (r *record) needsGrace() bool {
+	return r.last.Failure == Closed || r.last.Failure == NoServer && !r.endures
 }
 
 func (s *scope) down() bool { return s != nil && !s.since.IsZero() }
@@ -151,7 +157,7 @@ func (o *Outage[T]) awaited(pathID uint64, r *record, now time.Time) (s *scope, 
 		s, p = &o.host, o.periodOf(&o.host)
 	case path.down():
 		s, p = path, o.periodOf(path)
-	case path != nil && r != nil && r.last.Failure.lacksServer() && !o.isOwn(path, r):
+	case path != nil && r != nil && r.needsGrace() && !o.isOwn(path, r):
 		s, p = path, Period{Since: r.since, Until: r.since.Add(grace)}
 	}
 	if r != nil && !o.host.last.Failure.Unsent() {
@@ -228,7 +234,7 @@ func (o *Outage[T]) track(w *Work, now time.Time) (*scope, *record) {
 		o.paths[w.Path] = new(scope)
 	}
 	if o.failing[w.ID] == nil {
-		o.failing[w.ID] = &record{path: w.Path, first: now, since: now, failedAt: now}
+		o.failing[w.ID] = &record{path: w.Path, first: now, since: now, failedAt: now, endures: w.Endures}
 	}
 	return o.paths[w.Path], o.failing[w.ID]
 }

@@ -19,7 +19,7 @@ const (
 	// Trials that use a retry are rationed: they are spread over the hold, so that the retries last. maxRationedGap bounds how long
 	// work then waits after its host is back. It is also the wait before a job's last attempt is spent on a trial.
 	maxRationedGap = 5 * time.Minute
-	// lastChance is how long before its deadline work stops waiting. It covers the backoff of the default retries.
+	// lastChance is how long before its deadline work stops waiting. It covers the backoff of four retries.
 	lastChance = 20 * time.Second
 )
 

@@ -19,6 +19,6 @@ func (p *Policy) ReceiverDelivery(host string) delivery.Rules {
 func (t Target) delivery() delivery.Rules {
 	return delivery.Rules{
 		MaxRetries: t.MaxRetries, HasMaxRetries: t.HasMaxRetries,
-		Require2xx: t.Require2xx, MaxConcurrentPerTenant: t.MaxConcurrentPerTenant,
+		Require2xx: t.Require2xx, AllowNon2xx: t.AllowNon2xx, MaxConcurrentPerTenant: t.MaxConcurrentPerTenant,
 	}
 }

@@ -34,6 +34,7 @@ type Target struct {
 	MaxRetries             int  // the retries of work that sets none, or -1 for no limit; ignored without HasMaxRetries
 	HasMaxRetries          bool // MaxRetries is set
 	Require2xx             bool // retry any other status that would complete the job
+	AllowNon2xx            bool // require_2xx is set to false, so a 3xx or 4xx completes a write too
 	MaxConcurrentPerTenant int  // jobs of one tenant in flight; 0 means no limit
 }
 

@@ -32,8 +32,8 @@ const (
 type message struct {
 	From string `cbor:"1,keyasint"`
 	// Digests needs a new field number whenever the same file gets another digest, so that two releases do not compare theirs.
-	// v0.6.0 has 2, and v0.11.0 has 3.
-	Digests []string `cbor:"4,keyasint"`
+	// v0.6.0 has 2, v0.11.0 has 3, and v0.12.0 has 4.
+	Digests []string `cbor:"5,keyasint"`
 }
 
 // observation is a node's digests at some time. A member that has not responded has none.

@@ -42,10 +42,10 @@ func TestMembersAgreeUnderAnySharedSecret(t *testing.T) {
 	}
 }
 
-func TestDigestsOfV0110AreNotCompared(t *testing.T) {
+func TestDigestsOfV0120AreNotCompared(t *testing.T) {
 	type released struct {
 		From    string   `cbor:"1,keyasint"`
-		Digests []string `cbor:"3,keyasint"`
+		Digests []string `cbor:"4,keyasint"`
 	}
 	m := NewMonitor("a", peer{}, nil)
 	m.Set([]byte("same"))

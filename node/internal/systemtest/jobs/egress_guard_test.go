@@ -90,7 +90,11 @@ func TestRedirectIsTheResultByDefault(t *testing.T) {
 		for _, status := range []int{301, 302, 303, 307, 308} {
 			for _, to := range []string{"/other", "http://other.test/", "http://169.254.169.254/", s.Target.URL("/work")} {
 				s.Target.Reply(nodetest.Status(status).With("Location", to))
-				fixture.WantStory(t, s.Settled(s.Submit()), fmt.Sprintf("completed %d: %d; delivered after 1", status, status))
+				end := "failed"
+				if status == 303 {
+					end = "completed"
+				}
+				fixture.WantStory(t, s.Settled(s.Submit()), fmt.Sprintf("%s %d: %d; delivered after 1", end, status, status))
 			}
 		}
 		if n := len(s.Target.Requests()); n != 20 {
@@ -113,7 +117,7 @@ func TestFollowedRedirectsAreGuarded(t *testing.T) {
 		"same host":  {"/other", "completed 200: 200; delivered after 1", 2},
 		"other host": {"http://other.test/", "completed 200: 200; delivered after 1", 1},
 		"metadata":   {"http://169.254.169.254/", "failed 0: blocked_target; delivered after 1", 1},
-		"itself":     {"/work", "completed 307: 307; delivered after 1", 6},
+		"itself":     {"/work", "failed 307: 307; delivered after 1", 6},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fixture.Play(t, func(t *testing.T, s *fixture.Stage) {

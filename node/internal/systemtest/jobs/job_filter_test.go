@@ -155,7 +155,7 @@ func TestRedriveByResponseStatusReplacesAHeader(t *testing.T) {
 		acceptOnly(s.Target, "fresh")
 		good := s.Submit(func(sub *client.Submission) { sub.Headers = map[string]string{"Authorization": "fresh"} })
 		for range 5 {
-			s.Submit(withStaleKey)
+			s.Submit(withStaleKey, func(sub *client.Submission) { sub.Method = http.MethodGet }) // a 401 completes it
 		}
 		s.Node.WaitIdle()
 		for status, want := range map[string]int{"401": 5, "4xx": 5, "200": 1, "5XX": 0} {

@@ -56,7 +56,7 @@ func TestJobThatFailsEverywhereLowersOneReputation(t *testing.T) {
 		for _, id := range []string{"a", "b", "c"} {
 			s.PoolMember(id, 10).Reply(nodetest.Status(500))
 		}
-		fixture.WantStory(t, s.Ended(s.Submit(fixture.ToPool)), "failed 500: 500 500 500 500 500; none")
+		fixture.WantStory(t, s.Ended(s.Submit(fixture.ToPool, retries(4))), "failed 500: 500 500 500 500 500; none")
 		if p := fixture.PoolAt(t, s.Node); p.TotalCapacityRPS != 25 {
 			t.Errorf("want one reputation halved once: %+v", p)
 		}

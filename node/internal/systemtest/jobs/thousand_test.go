@@ -27,7 +27,7 @@ func courses() map[string]course {
 	return map[string]course{
 		"answers":              {replies{ok}, "completed 200: 200"},
 		"answers late":         {replies{ok.Late(5 * time.Second)}, "completed 200: 200"},
-		"refuses":              {replies{nodetest.Status(404)}, "completed 404: 404"},
+		"refuses":              {replies{nodetest.Status(404)}, "failed 404: 404"},
 		"fails once":           {replies{nodetest.Status(500), ok}, "completed 200: 500 200"},
 		"fails always":         {replies{nodetest.Status(500).Body("no")}, "failed 500: 500 500 500"},
 		"is busy once":         {replies{nodetest.Status(429).With("Retry-After", "3"), ok}, "completed 200: 429 200"},

@@ -49,7 +49,7 @@ func TestThrottledJobIsRetriedAfterTheStatedWait(t *testing.T) {
 func TestForbiddenWithRequestsLeftIsFinal(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		s.Target.Reply(nodetest.Status(403).With("X-RateLimit-Remaining", "17").With("X-RateLimit-Reset", "40"))
-		fixture.WantStory(t, s.Ended(s.Submit(fixture.NoWebhook)), "completed 403: 403; none")
+		fixture.WantStory(t, s.Ended(s.Submit(fixture.NoWebhook)), "failed 403: 403; none")
 	})
 }
 
@@ -120,7 +120,7 @@ func TestThrottlingUsesUpRetriesAfterTheGrace(t *testing.T) {
 				charged++
 			}
 		}
-		if j.Status != job.Failed || charged != 1+job.DefaultMaxRetries {
+		if j.Status != job.Failed || charged != 1+j.MaxRetries {
 			t.Errorf("the job went %s, with %d attempts after the grace", fixture.Story(j), charged)
 		}
 	})
@@ -129,7 +129,8 @@ func TestThrottlingUsesUpRetriesAfterTheGrace(t *testing.T) {
 func TestThrottlingLeavesAllRetriesForOtherFailures(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		throttleFor(s, 10*time.Second, nodetest.Status(500))
-		fixture.WantStory(t, s.Ended(s.Submit(fixture.NoWebhook)), "failed 500: 429 429 429 429 500 500 500 500 500; none")
+		want := "failed 500: 429 429 429 429" + strings.Repeat(" 500", 15) + "; none"
+		fixture.WantStory(t, s.Ended(s.Submit(fixture.NoWebhook)), want)
 	}, fixture.Takes(50, 4))
 }
 

@@ -65,7 +65,7 @@ func TestWebhookHeadersAreForwardedHandedOffAndReplaced(t *testing.T) {
 		handedOff := r.Submit(fixture.User(tenant), webhookHeader("Authorization", "fresh"), fixture.DelayedBy(time.Minute))
 		r.Nodes[0].Stop()
 		for _, id := range []string{again.JobID, handedOff} {
-			fixture.WantStory(t, r.Settled(id), "completed 404: 404; delivered after 1")
+			fixture.WantStory(t, r.Settled(id), "failed 404: 404; delivered after 1")
 		}
 	})
 }

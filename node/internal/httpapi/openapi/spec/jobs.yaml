@@ -209,7 +209,7 @@ components:
     JobStatus:
       type: string
       enum: [queued, completed, failed]
-      description: A job is `queued` until it finishes. A `completed` job got a response that is not retried, such as 200 or 404.
+      description: A job is `queued` until it finishes. A `completed` job got a response that is not retried, such as 200, or a 404 to a GET. Most 3xx and 4xx responses fail a POST, PUT, PATCH or DELETE.
     Headers:
       type: object
       additionalProperties: {type: string}

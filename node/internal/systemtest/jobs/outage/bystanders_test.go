@@ -227,7 +227,7 @@ func TestPoisonJobsAtTheEndOfABacklogAreNoOutage(t *testing.T) {
 				t.Errorf("a poison job went %q in %d ms", fixture.Story(j), j.Progress.ElapsedMS)
 			}
 		}
-	})
+	}, retriesOfTheEntry(4))
 }
 
 func TestRetryAfterOfAnErrorDelaysOnlyItsJob(t *testing.T) {

@@ -37,7 +37,7 @@ func TestReloadSavesAJobThatWaitsForItsLastRetry(t *testing.T) {
 		within(t, 6*time.Minute, "the job", func() { wantDelivered(t, s, []string{id}) })
 
 		s.LoadYAML(path, "defaults: {rps: 50}")
-		if j := s.Get(id); j.MaxRetries != 4 || j.RetriesFromTarget {
+		if j := s.Get(id); j.MaxRetries != 14 || j.RetriesFromTarget {
 			t.Errorf("the entry's retries were stored with the job: %+v", j)
 		}
 	}, func(c *node.Config) { c.ConfigPath = path })
@@ -116,7 +116,7 @@ func TestRequire2xx(t *testing.T) {
 			for _, id := range ids {
 				fixture.WantStory(t, s.Get(id), want)
 			}
-		}, require2xx)
+		}, require2xx, retriesOfTheEntry(4))
 	}
 }
 

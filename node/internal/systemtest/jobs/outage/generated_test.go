@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -156,24 +157,38 @@ func (in incident) restart(n *nodetest.Node) {
 	n.Start()
 }
 
-// docs/internals/load-tests.md quotes the totals that this test logs.
+// mustLoseNone reports whether the defaults must complete every job. An order key limits a job to 4 retries, as does an
+// attempt that times out or breaks. No retry is used while the host refuses connections.
+func (in incident) mustLoseNone() bool {
+	return in.failure == "refused" || strings.HasPrefix(in.failure, "5") && !in.ordered
+}
+
+// docs/internals/load-tests.md quotes the totals that this test logs. An entry with 4 retries is the default of v0.12.0.
 func TestGeneratedOutages(t *testing.T) {
-	var jobs, lostByDefault, lostWithEndlessRetries int
+	type totals struct{ Jobs, LostByDefault, LostWithFour int }
+	var covered, others totals
+	var mostSends int
 	for i := range max(*seeds, uint64(len(failures()))) {
 		in := generateIncident(*firstSeed + i)
 		t.Run(fmt.Sprint(in.seed, " ", in.failure), func(t *testing.T) {
 			lost, sends := in.run(t)
+			lostWithFour, _ := in.run(t, retriesOfTheEntry(4))
 			endlessLost, endlessSends := in.run(t, retriesOfTheEntry(-1))
-			jobs += in.jobs
-			lostByDefault += lost
-			lostWithEndlessRetries += endlessLost
+			sum, mayLose := &others, lostWithFour
+			if in.mustLoseNone() {
+				sum, mayLose = &covered, 0
+			}
+			sum.Jobs += in.jobs
+			sum.LostByDefault += lost
+			sum.LostWithFour += lostWithFour
+			mostSends = max(mostSends, sends)
 			report := t.Logf
-			if endlessLost > 0 || max(sends, endlessSends) > in.allowedSends() {
+			if lost > mayLose || endlessLost > 0 || max(sends, endlessSends) > in.allowedSends() {
 				report = t.Errorf
 			}
-			report("%+v: %d lost, %d sends; with max_retries: -1, %d lost, %d sends; %d sends are allowed",
-				in, lost, sends, endlessLost, endlessSends, in.allowedSends())
+			report("%+v: %d lost, %d sends; %d lost with 4 retries; %d lost, %d sends with -1; %d sends are allowed",
+				in, lost, sends, lostWithFour, endlessLost, endlessSends, in.allowedSends())
 		})
 	}
-	t.Logf("of %d jobs, %d fail by default, and %d with max_retries: -1", jobs, lostByDefault, lostWithEndlessRetries)
+	t.Logf("refused, or 5xx without an order key: %+v; others: %+v; at most %d sends", covered, others, mostSends)
 }

@@ -23,6 +23,7 @@ type outage struct {
 	edit     func(*client.Submission)
 	beside   string // a path that gets a good job every two seconds
 	webhooks bool   // the receiver has the fault
+	four     bool   // the jobs have 4 retries, like those for which something waits
 
 	// All work succeeds within this time after the fault, or fails within it after a fault that stays has begun.
 	within time.Duration
@@ -74,14 +75,14 @@ func outages() map[string]outage {
 		"a CDN has no origin":                {fault: status(521), lasts: 30 * m, jobs: 100, within: 20 * s},
 		"a CDN has no tunnel":                {fault: status(530), lasts: 40 * s, jobs: 1, within: 35 * s},
 		"a proxy closes connections":         {fault: reset, lasts: 5 * m, jobs: 1, within: 5 * m, sends: 10},
-		"a database is lost":                 {fault: status(500), lasts: 5 * m, jobs: 20, gap: s, within: m, sends: 5},
+		"a database is lost":                 {four: true, fault: status(500), lasts: 5 * m, jobs: 20, gap: s, within: m, sends: 5},
 		"a target hangs":                     {fault: hang, settings: "timeout: 2s", lasts: m, jobs: 20, gap: s, within: 20 * s, sends: 5},
 		"a proxy's workers time out":         {fault: slow502, lasts: 5 * m, jobs: 20, within: 30 * s, sends: 5},
-		"only last attempts are left":        {fault: status(500), lasts: 10 * m, jobs: 12, gap: s, within: 3 * m, sends: 5, lost: 2},
+		"only last attempts are left":        {four: true, fault: status(500), lasts: 10 * m, jobs: 12, gap: s, within: 3 * m, sends: 5, lost: 2},
 		"an order key":                       {fault: badGateway, lasts: 10 * m, jobs: 10, edit: ordered, within: 20 * s, sends: 12},
 		"an order key cannot connect":        {fault: refuse, lasts: 50 * m, jobs: 10, edit: ordered, within: 20 * s},
 		"three jobs":                         {fault: badGateway, lasts: 59 * m, jobs: 3, within: 2 * m, sends: 21},
-		"three jobs in maintenance":          {fault: maintenance, lasts: 12 * m, jobs: 3, within: 20 * s},
+		"three jobs in maintenance":          {four: true, fault: maintenance, lasts: 12 * m, jobs: 3, within: 20 * s},
 		"one job obeys Retry-After":          {fault: maintenance, lasts: 5 * m, jobs: 1, within: 3 * s},
 		"each job has its own path":          {fault: badGateway, lasts: 30 * m, jobs: 30, edit: ownPath, within: 25 * s},
 		"jobs near their deadline":           {fault: badGateway, lasts: 19 * m, jobs: 3, edit: dueIn(20 * m), within: m},
@@ -91,7 +92,7 @@ func outages() map[string]outage {
 		"retries without end":                {fault: badGateway, lasts: 2 * h, jobs: 5, edit: retries(-1), within: 6 * m},
 		"an entry with more retries":         {fault: badGateway, settings: "max_retries: 5", lasts: 59 * m, jobs: 3, within: 5 * m, sends: 21},
 		"an entry with endless retries":      {fault: status(500), settings: "max_retries: -1", lasts: 3 * h, jobs: 2, within: 6 * m, sends: 46},
-		"a gateway times out":                {fault: status(504), lasts: 5 * m, jobs: 5, within: 5 * m, sends: 5},
+		"a gateway times out":                {four: true, fault: status(504), lasts: 5 * m, jobs: 5, within: 5 * m, sends: 5},
 		"a brief deploy with own retries":    {fault: badGateway, lasts: 13 * s, jobs: 1, edit: retries(4), within: 20 * s},
 		"a CDN's error has Retry-After":      {fault: retryIn(502, "60"), lasts: 8 * m, jobs: 1, within: 5 * m, sends: 9},
 		"a server asks for short waits":      {fault: retryIn(500, "5"), lasts: 40 * s, jobs: 8, within: m, sends: 5},
@@ -103,17 +104,21 @@ func outages() map[string]outage {
 		"a receiver with more retries":       {webhooks: true, fault: refuse, lasts: 50 * m, jobs: 1, edit: retries(10), within: 20 * s},
 		"a receiver with endless retries":    {webhooks: true, fault: refuse, lasts: 50 * m, jobs: 1, edit: retries(-1), within: 20 * s},
 
-		"a host never returns":           {fails: true, fault: refuse, jobs: 5, after: h, within: h + m},
-		"a server never returns":         {fails: true, fault: badGateway, jobs: 5, after: h, within: h + m, sends: 25},
-		"a path never returns":           {fails: true, fault: billing, jobs: 5, beside: "/mail", after: h, within: h + 2*m, sends: 25},
-		"a poison job at a quiet host":   {fails: true, fault: badGateway, jobs: 1, after: 10 * m, within: 11 * m, sends: 15},
-		"a poison job at a busy path":    {fails: true, fault: billing, jobs: 1, beside: "/billing", within: 20 * s, sends: 7},
+		"a handler fails for half an hour": {fault: status(500), lasts: 30 * m, jobs: 12, gap: s, within: 6 * m, sends: 15},
+		"a poison job has 14 retries":      {fails: true, fault: badGateway, jobs: 1, after: 33 * m, within: 38 * m, sends: 15},
+		"14 retries follow the hold":       {fails: true, fault: refuse, jobs: 5, after: h + 30*m, within: h + 40*m},
+
+		"a host never returns":           {four: true, fails: true, fault: refuse, jobs: 5, after: h, within: h + m},
+		"a server never returns":         {four: true, fails: true, fault: badGateway, jobs: 5, after: h, within: h + m, sends: 25},
+		"a path never returns":           {four: true, fails: true, fault: billing, jobs: 5, beside: "/mail", after: h, within: h + 2*m, sends: 25},
+		"a poison job at a quiet host":   {four: true, fails: true, fault: badGateway, jobs: 1, after: 10 * m, within: 11 * m, sends: 15},
+		"a poison job at a busy path":    {four: true, fails: true, fault: billing, jobs: 1, beside: "/billing", within: 20 * s, sends: 7},
 		"a job kills its server":         {fails: true, fault: atPath("/billing", nodetest.Reset()), jobs: 1, beside: "/mail", within: 20 * s},
-		"three poison jobs time out":     {fails: true, fault: status(504), jobs: 3, after: 15 * m, within: 35 * m, sends: 5},
-		"a job exhausts its worker":      {fails: true, fault: slow502, jobs: 1, within: m, sends: 5},
-		"the hold is off":                {fails: true, fault: badGateway, settings: "hold_while_down: 0", jobs: 3, within: 17 * s, sends: 5},
+		"three poison jobs time out":     {four: true, fails: true, fault: status(504), jobs: 3, after: 15 * m, within: 35 * m, sends: 5},
+		"a job exhausts its worker":      {four: true, fails: true, fault: slow502, jobs: 1, within: m, sends: 5},
+		"the hold is off":                {four: true, fails: true, fault: badGateway, settings: "hold_while_down: 0", jobs: 3, within: 17 * s, sends: 5},
 		"an entry with fewer retries":    {fails: true, fault: refuse, settings: "max_retries: 1", jobs: 3, within: 6 * s},
-		"a shorter hold":                 {fails: true, fault: badGateway, settings: "hold_while_down: 2m", jobs: 3, after: 2 * m, within: 3 * m},
+		"a shorter hold":                 {four: true, fails: true, fault: badGateway, settings: "hold_while_down: 2m", jobs: 3, after: 2 * m, within: 3 * m},
 		"fewer retries":                  {fails: true, fault: refuse, jobs: 3, edit: retries(3), within: 20 * s},
 		"own retries cap the sends":      {fails: true, fault: badGateway, jobs: 3, edit: retries(5), within: 45 * m, sends: 6},
 		"a webhook with fewer retries":   {fails: true, webhooks: true, fault: refuse, jobs: 1, edit: retries(4), within: 20 * s},
@@ -124,6 +129,9 @@ func outages() map[string]outage {
 func TestOutages(t *testing.T) {
 	for name, o := range outages() {
 		t.Run(name, func(t *testing.T) {
+			if o.four {
+				o.settings = strings.Trim(o.settings+", max_retries: 4", ", ")
+			}
 			limits := "{" + strings.Trim("rps: 50, max_concurrent: 10, "+o.settings, ", ") + "}"
 			fixture.PlayFile(t, "defaults: "+limits+"\nwebhooks: "+limits, o.play, keepForADay)
 		})
