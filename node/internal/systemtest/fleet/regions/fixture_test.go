@@ -115,9 +115,14 @@ func (w *world) retire() {
 // finish waits until jobs have completed and sent one webhook each. ord must then find them.
 func (w *world) finish(ids ...string) {
 	w.t.Helper()
+	w.finishAs(job.Completed, ids...)
+}
+
+func (w *world) finishAs(want job.Status, ids ...string) {
+	w.t.Helper()
 	for _, id := range ids {
 		w.Until(2*time.Minute, "job "+id+" has sent its webhook", func() bool { return len(w.hooks.Of(id)) > 0 })
-		if got, err := w.ord[0].Client().Get(w.t.Context(), id); err != nil || got.Status != job.Completed || len(w.hooks.Of(id)) != 1 {
+		if got, err := w.ord[0].Client().Get(w.t.Context(), id); err != nil || got.Status != want || len(w.hooks.Of(id)) != 1 {
 			w.t.Errorf("job %s is %s after %d webhooks: %v", id, got.Status, len(w.hooks.Of(id)), err)
 		}
 	}

@@ -66,7 +66,7 @@ func TestRedriveInTheFleetRunsEachJobOnceWithItsNewHeader(t *testing.T) {
 			run(t, 2, func(t *testing.T, w *world) {
 				w.target.Reply(nodetest.Status(http.StatusUnauthorized))
 				ids := w.submitEverywhere()
-				if w.finish(ids...); ams != "running" { // iad then has copies of the finished jobs of ams
+				if w.finishAs(job.Failed, ids...); ams != "running" { // iad then has copies of the finished jobs of ams
 					w.drain(false)
 				}
 				if ams == "resumed" {
