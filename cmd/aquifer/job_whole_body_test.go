@@ -13,7 +13,7 @@ func TestWaitPrintsWholeResults(t *testing.T) {
 	body := strings.Repeat("é", 100_000)
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) }))
 	defer target.Close()
-	node := serve(t)
+	node := serve(t, "AQUIFER_RESULT_MAX_BYTES=65536") // by default the node cuts no result
 	line := func(key string) string {
 		return fmt.Sprintf(`{"user_id":"u","idempotent_key":%q,"method":"GET","url":%q}`, key, target.URL)
 	}
