@@ -178,6 +178,9 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 			}
 		}, err
 	})
+	if !f.Job.EndsWithClient() {
+		s.wal.hurry()
+	}
 	if err != nil || !hasWebhook {
 		return job.Entry{}, err
 	}

@@ -26,6 +26,7 @@ type walSyncer struct {
 	logger        *slog.Logger
 	wake          chan struct{} // capacity 1; signals that a file has unsynced writes
 	urgent        chan struct{} // capacity 1; signals that a change is waiting for a sync
+	outcome       chan struct{} // capacity 1; signals that a job's outcome is unsynced
 
 	estimate groupEstimate // owned by run
 	lastSync atomic.Int64  // duration of the last successful sync, in ns
@@ -39,14 +40,18 @@ type walSyncer struct {
 	ended         bool                  // run has returned
 }
 
-// syncModeInterval is the longest time in sync mode that a write stays unsynced if no caller waits for a sync.
-const syncModeInterval = 100 * time.Millisecond
+// The longest times in sync mode that a write stays unsynced if no caller waits for a sync. A lost outcome makes its job run
+// again, whereas the records of routes' calls are not worth 200 syncs a second.
+const (
+	syncModeInterval = 100 * time.Millisecond
+	outcomeInterval  = 5 * time.Millisecond
+)
 
 func newWALSyncer(o Options) *walSyncer {
 	l := &walSyncer{
 		interval: o.FlushInterval, maxGroupDelay: o.SyncInterval, syncMode: o.FlushInterval == 0,
 		logger: o.Logger, onSyncFailure: func() {},
-		wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1),
+		wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1), outcome: make(chan struct{}, 1),
 		dirty: make(map[*walFile]struct{}),
 	}
 	if l.syncMode {
@@ -208,14 +213,36 @@ func (l *walSyncer) run(stop <-chan struct{}) {
 		case <-l.urgent:
 			l.waitForGroup(stop)
 		case <-l.wake:
-			select {
-			case <-stop:
-			case <-l.urgent:
-				l.waitForGroup(stop)
-			case <-time.After(l.interval):
-			}
+			l.waitUntilDue(stop)
 		}
 		l.syncAll()
+	}
+}
+
+// waitUntilDue returns when the unsynced writes must be synced.
+func (l *walSyncer) waitUntilDue(stop <-chan struct{}) {
+	due, outcome := time.After(l.interval), l.outcome
+	var outcomeDue <-chan time.Time
+	for {
+		select {
+		case <-outcome:
+			outcome = nil
+			outcomeDue = time.After(outcomeInterval)
+			continue
+		case <-l.urgent:
+			l.waitForGroup(stop)
+		case <-stop:
+		case <-due:
+		case <-outcomeDue:
+		}
+		return
+	}
+}
+
+// hurry asks for a sync within outcomeInterval, in sync mode.
+func (l *walSyncer) hurry() {
+	if l.syncMode {
+		chans.Notify(l.outcome)
 	}
 }
 

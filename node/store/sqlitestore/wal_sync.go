@@ -15,7 +15,7 @@ import (
 )
 
 // progressSyncInterval is how long job progress may stay unsynced in sync mode.
-const progressSyncInterval = 100 * time.Millisecond
+const progressSyncInterval = 5 * time.Millisecond
 
 // walSyncer syncs SQLite's WAL through a descriptor of its own. A sync therefore does not block the connection, and all commits
 // since the previous sync share it. SQLite holds no locks on the WAL, and keeps the same file until the connection closes.

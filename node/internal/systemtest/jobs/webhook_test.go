@@ -34,7 +34,7 @@ func TestCrashBeforeRecordingRepeatsTheWebhook(t *testing.T) {
 				s.Target.Reply(nodetest.Text("result \xff").Late(time.Second)) // so that the client gets its response first
 				s.Receiver.Answer(func(r nodetest.Request) nodetest.Reply {
 					if r.N == 1 {
-						<-time.After(110 * time.Millisecond) // progress reaches the disk within 100 ms
+						<-time.After(10 * time.Millisecond)
 						s.Node.Kill(by)
 					}
 					return nodetest.Status(200)
