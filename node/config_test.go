@@ -71,7 +71,7 @@ func TestDefaults(t *testing.T) {
 	pace := Target{RPS: 2, MaxConcurrent: 1, Timeout: 2 * time.Minute}
 	want := Config{
 		Listen: ":8080", Port: 8080, NodeID: "host-1", BatchScheduling: true, DBPath: "aquifer.db", StoreBackend: "pebble",
-		Pebble:     PebbleConfig{WALSyncIntervalMS: 5, FlushIntervalMS: 100, CacheMB: 24},
+		Pebble:     PebbleConfig{WALSyncIntervalMS: 5, FlushIntervalMS: 0, CacheMB: 24},
 		DBMaxBytes: Auto, MaxSyncLagMS: 1000, MaxBodyBytes: 1 << 20, MemoryLimitMB: Auto, RetryAfterSeconds: 5,
 		Pacing: PacingConfig{
 			AccountQueue: "on", HintTTLSeconds: 30, IdleTimeoutSeconds: 300, MaxPendingPerUpstream: 10_000, MaxPendingWebhooks: 1000,
@@ -117,7 +117,7 @@ func TestDefaults(t *testing.T) {
 	if err := c.Validate(); err != nil {
 		t.Error(err)
 	}
-	if got := c.Pebble.FlushInterval() + c.QueuedTTL(); got != 24*time.Hour+100*time.Millisecond {
+	if got := c.Pebble.WALSyncInterval() + c.QueuedTTL(); got != 24*time.Hour+5*time.Millisecond {
 		t.Errorf("durations have the wrong unit: %v", got)
 	}
 }

@@ -38,10 +38,6 @@ func TestBadValues(t *testing.T) {
 		{"AQUIFER_MEMORY_LIMIT_MB=half", `must be auto or a whole number of at least 0 (or a size such as 10MB), got "half"`},
 		{"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS=0", number + `, 1 to 3600, got "0"`},
 		{"AQUIFER_SHUTDOWN_QUIESCE_MS=30000", `must be less than AQUIFER_SHUTDOWN_TIMEOUT_SECONDS (30), got "30000"`},
-		{
-			"AQUIFER_MAX_SYNC_LAG_MS=100",
-			`must be 0 or above AQUIFER_PEBBLE_FLUSH_INTERVAL_MS (100), otherwise new jobs are always rejected, got "100"`,
-		},
 		{"AQUIFER_PROXY_DIRECT_ATTEMPT_TIMEOUT_SECONDS=0", number + `, 1 to 600, got "0"`},
 		{"AQUIFER_PROXY_BREAKER_RETRY_MULTIPLIER=0", number + `, 1 to 100, got "0"`},
 		{"AQUIFER_PROXY_BREAKER_RETRY_MULTIPLIER=2.5", number + `, got "2.5"`},
@@ -201,4 +197,9 @@ func TestBadWebSocketSettings(t *testing.T) {
 			t.Errorf("%q: got %q, want %q", c.environ, got, c.want)
 		}
 	}
+}
+
+func TestSyncLagMustExceedTheFlushInterval(t *testing.T) {
+	checkRejected(t, `must be 0 or above AQUIFER_PEBBLE_FLUSH_INTERVAL_MS (100), otherwise new jobs are always rejected, got "100"`,
+		"AQUIFER_PEBBLE_FLUSH_INTERVAL_MS=100", "AQUIFER_MAX_SYNC_LAG_MS=100")
 }

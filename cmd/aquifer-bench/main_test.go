@@ -151,12 +151,12 @@ func TestSoakSurvivesRestarts(t *testing.T) {
 }
 
 func TestGateShowsEveryGoal(t *testing.T) {
-	peer := script(t, "#!/bin/sh\nAQUIFER_LISTEN=${1#--listen=} exec "+standIn(t)+"\n")
+	peer := script(t, "#!/bin/sh\nfor last; do :; done\nAQUIFER_LISTEN=${last#--listen=} exec "+standIn(t)+"\n")
 	code, out, errs := bench(t, "gate", "--node="+standIn(t), "--peer=jetstream="+peer, "--jobs=50", "--warmup=10", "--rounds=1")
 	if code != 0 {
 		t.Fatalf("exit code %d\n%s%s", code, out, errs)
 	}
-	for _, want := range []string{"to jetstream", "over HTTPS with HTTP/2", ">= 1 ", ">= 0.95", ">= 0.85", ">= 0.8 "} {
+	for _, want := range []string{"to jetstream", "over HTTPS with HTTP/2", ">= 2 ", ">= 1 ", ">= 0.95", ">= 0.85", ">= 0.8 "} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in\n%s", want, out)
 		}

@@ -77,7 +77,7 @@ func TestCopiesSurviveAReshard(t *testing.T) {
 		a.submit(w.job("ada", fmt.Sprint(i)), "replicated")
 	}
 	finish := shards.BeginMove(prefix)
-	a.submit(w.job("ada", "during"), "flush")
+	a.submit(w.job("ada", "during"), "sync")
 	a.awaitState("unavailable")
 	finish()
 	a.awaitCopied()
@@ -102,7 +102,7 @@ func TestCopiesCountOnlyWhileValkeyKeepsThem(t *testing.T) {
 			before := a.submit(w.job("ada", "before"), "replicated")
 			w.Do(strings.Fields(c.harm)...)
 			a.awaitState(c.state)
-			during := a.submit(w.job("ada", "during"), "flush")
+			during := a.submit(w.job("ada", "during"), "sync")
 			w.until("the job has a copy", func() bool { return w.field(during, "holder") == "a" })
 			demanded := w.job("ada", "demanded")
 			demanded.WithDurability = "replicated"
@@ -127,7 +127,7 @@ func TestPolicyIsCheckedWhenValkeyWasDownAtTheStart(t *testing.T) {
 	w.Kill()
 	a := w.start("a")
 	a.pause()
-	id := a.submit(w.job("ada", "k"), "flush")
+	id := a.submit(w.job("ada", "k"), "sync")
 	w.Restart()
 	a.awaitState("evicting")
 	w.until("the job has a copy, for what it is worth", func() bool { return w.field(id, "holder") == "a" })
@@ -149,7 +149,7 @@ func TestRefusedCopyCostsOtherJobsNothing(t *testing.T) {
 	refused := make(chan error, 1)
 	go func() {
 		durability, err := large("too large", 3<<20)
-		if durability != "flush" {
+		if durability != "sync" {
 			err = errors.Join(err, fmt.Errorf("the durability is %q", durability))
 		}
 		refused <- err

@@ -52,8 +52,8 @@ func TestSuccessorWaitsUntilTheOutcomeIsAsDurableAsTheAcceptance(t *testing.T) {
 	a.resume()
 	a.awaitJob(first, job.Completed, job.WebhookDelivered)
 
-	a.submitOrdered("local", "third", "flush")
-	a.awaitJob(a.submitOrdered("local", "fourth", "flush"), job.Completed, job.WebhookDelivered)
+	a.submitOrdered("local", "third", "sync")
+	a.awaitJob(a.submitOrdered("local", "fourth", "sync"), job.Completed, job.WebhookDelivered)
 	w.wantUnsent("second")
 
 	a.cable.mend()

@@ -103,7 +103,7 @@ func TestRegionThatIsCutOffRunsNothingThatOthersTake(t *testing.T) {
 	f.iad.awaitJob(taken, job.Completed, job.WebhookNone)
 
 	f.must(f.ams.ResumeTarget(t.Context(), "192.0.2.1"))
-	f.ams.awaitJob(f.ams.submit(f.publicJob("uncopied"), "flush"), job.Completed, job.WebhookNone)
+	f.ams.awaitJob(f.ams.submit(f.publicJob("uncopied"), "sync"), job.Completed, job.WebhookNone)
 	f.checkSentOnce(2)
 
 	f.ams.resume()
@@ -269,7 +269,7 @@ func TestRegionWithAJobWithoutACopyIsMissingAfterItsTakeover(t *testing.T) {
 	f := newFleet(t, []string{"ams", "iad"})
 	f.ams.submit(f.publicJob("copied"), "replicated")
 	f.ams.cable.cut()
-	f.ams.submit(f.publicJob("uncopied"), "flush")
+	f.ams.submit(f.publicJob("uncopied"), "sync")
 	time.Sleep(2 * time.Second) // lets the timer of the nodes' reports run out
 	f.ams.die()
 	if move := f.takeOver(false); move.Uncopied == 0 || f.iad.cancelAll(client.ScopeFleet) == nil {

@@ -118,7 +118,7 @@ func TestJobsAreCopiedWhenValkeyRecovers(t *testing.T) {
 			a.pause()
 			a.submit(w.job("ada", "before"), "replicated")
 			mend := fail(w)
-			a.submit(w.job("ada", "during"), "flush")
+			a.submit(w.job("ada", "during"), "sync")
 			for _, key := range []string{"during", "demanded"} {
 				s := w.job("ada", key)
 				s.WithDurability = "replicated"
@@ -146,7 +146,7 @@ func TestJobsAreCopiedWhenValkeyRecovers(t *testing.T) {
 func TestBatchReportsEachDurability(t *testing.T) {
 	w := newWorld(t)
 	a := w.start("a")
-	for _, want := range []string{"replicated", "flush"} {
+	for _, want := range []string{"replicated", "sync"} {
 		got, err := a.SubmitBatch(t.Context(), []client.Submission{w.job("ada", want)})
 		if err != nil || got[0].Receipt.Durability != want {
 			t.Errorf("got %+v, %v; want the durability %q", got, err, want)
@@ -170,7 +170,7 @@ func TestFailoverThatLosesWritesIsRepaired(t *testing.T) {
 	w := newWorld(t, "--repl-diskless-sync-delay", "0")
 	a := w.start("a", "AQUIFER_REPLICATION_WAIT_REPLICAS=1")
 	a.pause()
-	a.submit(w.job("ada", "alone"), "flush")
+	a.submit(w.job("ada", "alone"), "sync")
 	a.awaitState("replicas_behind")
 	replica := valkeytest.Start(t, "--replicaof", "127.0.0.1", strconv.Itoa(w.Port()))
 	a.awaitCopied()

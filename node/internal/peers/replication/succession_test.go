@@ -63,7 +63,7 @@ func TestProcessThatWasCutOffStopsWhenItFindsItsSuccessor(t *testing.T) {
 	first.cable.cut()
 	second := w.start("a")
 	w.awaitWebhooks(1)
-	first.submit(w.job("ada", "without a copy"), "flush")
+	first.submit(w.job("ada", "without a copy"), "sync")
 	first.cable.mend()
 	first.checkSuperseded()
 	w.awaitWebhooks(2)
@@ -79,7 +79,7 @@ func TestProcessWhoseJobsLackCopiesKeepsRunningThem(t *testing.T) {
 	first.pause()
 	first.submit(w.job("ada", "copied"), "replicated")
 	w.Do("CONFIG", "SET", "maxmemory", "1")
-	first.submit(w.job("ada", "without a copy"), "flush")
+	first.submit(w.job("ada", "without a copy"), "sync")
 	second := w.start("a")
 	if err := first.Ready(t.Context()); err != nil || !first.log.has("keeps running") {
 		t.Fatalf("the readiness check got %v", err)

@@ -105,7 +105,7 @@ func TestNodeThatWasCutOffDropsItsWaitingJobs(t *testing.T) {
 		a.submit(w.job("ada", fmt.Sprint(i)), "replicated")
 	}
 	a.cable.cut()
-	own := a.submit(w.job("ada", "own"), "flush")
+	own := a.submit(w.job("ada", "own"), "sync")
 	b := w.start("b", "AQUIFER_TAKEOVER_SECONDS=1")
 	w.awaitWebhooks(300)
 	b.stop()
@@ -143,7 +143,7 @@ func TestJobWhoseKeyWasAcceptedAgainStillRuns(t *testing.T) {
 		t.Fatalf("before the takeover, the key got %+v, %v", got, err)
 	}
 	b.cable.cut()
-	second := b.submit(w.job("ada", "k"), "flush")
+	second := b.submit(w.job("ada", "k"), "sync")
 	b.cable.mend()
 	b.awaitState("ok")
 	b.awaitJob(first, job.Queued, job.WebhookNone) // from its copy

@@ -155,10 +155,10 @@ func TestFailedCallKeepsNoCredentialsAndItsRedriveBringsThem(t *testing.T) {
 func TestRedriveOnARouteWithAPIKeysTakesOnlyTheRedactedHeaders(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		s.Target.Reply(nodetest.Reset(), nodetest.Text("done"))
-		id := s.As("ada", "POST", "/via/api/v1/responses", `{"model":"m"}`, "Session-Id", "s").Want(t, 502, "").ID()
+		id := s.As("ada", "POST", "/via/api/v1/responses", `{"model":"m"}`, "X-Tenant-Token", "s").Want(t, 502, "").ID()
 		redrive := "/jobs/" + id + "/redrive"
-		s.As("ada", "POST", redrive, "").Want(t, 409, "headers must have Session-Id")
-		s.As("ada", "POST", redrive, `{"headers":{"Session-Id":"s","OpenAI-Project":"other"}}`).Want(t, 400, "only the redacted")
-		s.As("ada", "POST", redrive, `{"headers":{"Session-Id":"s"}}`).Want(t, 201, "")
+		s.As("ada", "POST", redrive, "").Want(t, 409, "headers must have X-Tenant-Token")
+		s.As("ada", "POST", redrive, `{"headers":{"X-Tenant-Token":"s","OpenAI-Project":"other"}}`).Want(t, 400, "only the redacted")
+		s.As("ada", "POST", redrive, `{"headers":{"X-Tenant-Token":"s"}}`).Want(t, 201, "")
 	}, fixture.KeyedRoute(), fixture.WithUserTokens)
 }
