@@ -1,10 +1,13 @@
 package main
 
 import (
+	"net/http"
+
 	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/a2a"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/mcp"
 )
 
@@ -29,7 +32,9 @@ type mcpCommand struct {
 
 // Run does not check that the node is up. An MCP client starts the command only once, and the node may start later.
 func (c mcpCommand) Run(p *process) error {
-	remote, err := nodeFlags(c).client(p)
+	flags := nodeFlags(c)
+	base, _ := http.DefaultTransport.(*http.Transport)
+	remote, err := client.New(flags.url(), awaitedTransport{flags.transport(p, base)})
 	if err != nil {
 		return fail(exitUsage, "--server or %s must be the http or https address of a node, got %q", serverVar, display.URL(c.Server))
 	}
@@ -40,6 +45,16 @@ func (c mcpCommand) Run(p *process) error {
 	ctx, stop := p.signalContext()
 	defer stop()
 	return bridge.Run(ctx)
+}
+
+// awaitedTransport marks requests as those of an agent that waits, so that their jobs get few retries. The node does the
+// same for its own adapters.
+type awaitedTransport struct{ next http.RoundTripper }
+
+func (t awaitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.Header.Set("X-Aqueduct-Awaited", "true")
+	return t.next.RoundTrip(r)
 }
 
 func (*mcpCommand) examples() string {

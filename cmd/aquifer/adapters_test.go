@@ -21,6 +21,8 @@ import (
 	"github.com/a2aproject/a2a-go/v2/a2aclient"
 	"github.com/a2aproject/a2a-go/v2/a2aclient/agentcard"
 	"github.com/modelcontextprotocol/go-sdk/mcp"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
 var mcpLoadFlag = flag.Bool("mcp-load", false, "run TestMCPLoad, which takes a minute")
@@ -156,6 +158,19 @@ func TestMCPBridgeSendsItsToken(t *testing.T) {
 	_, err := mcp.NewClient(&mcp.Implementation{Name: "test"}, nil).Connect(t.Context(), &mcp.StreamableClientTransport{Endpoint: n.url + "/mcp"}, nil)
 	if err == nil || !strings.Contains(err.Error(), "Unauthorized") {
 		t.Errorf("an HTTP client without a token got %v", err)
+	}
+}
+
+func TestMCPBridgeJobKeepsFourRetries(t *testing.T) {
+	target, n := agentTarget(t), serve(t)
+	session := connectMCP(t, stdioTransport(t, nil, "mcp", "--server", n.url))
+	id := enqueueByMCP(t, session, "ada", target)["job_id"]
+	remote, err := client.New(n.url, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if j, err := remote.Peek(t.Context(), id); err != nil || j.MaxRetries != 4 {
+		t.Errorf("got %+v, %v", j, err)
 	}
 }
 
