@@ -6,9 +6,10 @@ import (
 )
 
 const (
-	// recentAttempts is how many attempts predict the duration of the next. The longest is ignored as an outlier once
-	// there are that many.
+	// recentAttempts is how many attempts predict the duration of the next.
 	recentAttempts = 8
+	// outlierAttempts is how many of them it takes to ignore the longest as an outlier.
+	outlierAttempts = 3
 	// attemptMargin is the least time that must remain after an attempt, for recording its start and its outcome.
 	attemptMargin = 250 * time.Millisecond
 )
@@ -38,7 +39,7 @@ func (a *attemptTimes) expected(now time.Time) time.Duration {
 	sorted := a.took
 	slices.Sort(sorted[:])
 	took := sorted[recentAttempts-1]
-	if a.count >= recentAttempts {
+	if a.count >= outlierAttempts {
 		took = sorted[recentAttempts-2]
 	} else if a.count == 0 && !a.firstAt.IsZero() {
 		took = now.Sub(a.firstAt)

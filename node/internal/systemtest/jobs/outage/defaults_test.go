@@ -174,3 +174,21 @@ func TestStopBeginsNoAttemptThatItWouldCut(t *testing.T) {
 		})
 	}
 }
+
+func TestStopSendsItsBacklogAfterOneSlowAttempt(t *testing.T) {
+	play(t, func(t *testing.T, s *fixture.Stage) {
+		s.Node.KeepsWork = true
+		s.Target.Reply(nodetest.Status(200).Late(8*time.Second), nodetest.Status(200))
+		for range 3 {
+			s.Settled(s.Submit())
+		}
+		before := s.Calls()
+		for range 20 {
+			s.Submit(fixture.NoWebhook)
+		}
+		s.Node.Stop()
+		if sent := s.Calls() - before; sent != 20 {
+			t.Errorf("the node has sent %d of 20 jobs", sent)
+		}
+	}, fixture.Takes(10, 1), func(c *node.Config) { c.ShutdownTimeoutSeconds = 10 })
+}
