@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -59,6 +61,8 @@ func (h lookup) response(w http.ResponseWriter, r *http.Request) int {
 	resp, err := h.awaitResponse(r, waiter, id, int(attempt))
 	if err == nil {
 		err = h.sendFrom(w, r, resp, offset, !waiter.State().InFlight)
+	} else if errors.Is(err, errGone) {
+		err = h.sendWholeResult(w, r, id, offset)
 	}
 	switch {
 	case err == nil:
@@ -160,6 +164,28 @@ func storedResponse(s job.Snapshot) (*relay.Response, error) {
 		return resp, nil
 	}
 	return nil, errGone
+}
+
+// sendWholeResult is sendFrom for a result that the store keeps apart from its job. It returns errGone if there is none.
+func (h *handler) sendWholeResult(w http.ResponseWriter, r *http.Request, id job.ID, offset int64) error {
+	s, err := h.Jobs.Get(r.Context(), id)
+	if err == nil {
+		err = mayRead(r, s)
+	}
+	if err != nil {
+		return err
+	}
+	s, body, err := h.ResultBodies.Open(r.Context(), s, math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	resp := relay.Stored(s.State)
+	if body == nil || resp == nil {
+		return errGone
+	}
+	resp.Standing = io.NopCloser(body.Reader())
+	return h.sendFrom(w, r, resp, offset, true)
 }
 
 // sendFrom sends the decoded body of resp from offset on. After an error it has written nothing.
