@@ -156,6 +156,7 @@ func (w *jobWiring) build(context.Context) error {
 		Line: job.Calls, Runner: w.runner, Settings: w.limits.policy.TargetSettings, Paused: w.limits.holdsJobs, Pools: w.pool.registry,
 		PauseReason: w.limits.policy.HoldReason, Prompts: &w.models.prompts, Users: w.limits.users, Draining: w.draining.Load,
 		DefaultHold: w.limits.policy.TargetHold, Delivery: w.limits.policy.TargetDelivery, KeepsBacklog: w.cfg.ShutdownKeepBacklog,
+		DiskWait: w.storage.resultRoom.LatestStop,
 	})
 	w.scheduler = agenda.New(agenda.Config{
 		Store: w.storage.store, Calls: w.queue, Deliveries: w.webhooks, Delayed: w.delayed, Reserve: w.queue.Reserve, Sweep: sweepInterval,

@@ -114,7 +114,7 @@ func (w *storageWiring) addGate() {
 	sampler := admit.NewSampler(admit.Sources{
 		Memory: func() int64 { return admit.NeededMemory() + w.usage().Memory },
 		Usage:  func() (int64, time.Duration) { u := w.usage(); return u.Bytes, u.DiskLag },
-		Space:  w.diskSpace,
+		Space:  w.storeSpace,
 	})
 	w.gate = admit.New(admit.Config{
 		Limits:     admit.Limits{Memory: w.memoryLimit(), DB: w.dbLimit(), SyncLag: w.cfg.MaxSyncLag()},
@@ -124,10 +124,19 @@ func (w *storageWiring) addGate() {
 	w.register(feature{Name: "resource limits", ReadyForJobs: w.ready, Run: w.gate.Run})
 	if keeper, ok := w.local.(store.ResultKeeper); ok {
 		w.resultRoom = resultroom.New(resultroom.Config{
-			Store: keeper, Gate: w.gate, Sampler: sampler, Space: w.diskSpace, Logger: w.deps.Logger,
+			Store: keeper, Gate: w.gate, Sampler: sampler, Space: w.storeSpace, Logger: w.deps.Logger,
 		})
 		w.register(feature{Name: "room for results", Run: w.resultRoom.Run})
 	}
+}
+
+// storeSpace is diskSpace plus the space that the store has freed without returning it to the volume.
+func (w *storageWiring) storeSpace() (free, total int64, err error) {
+	free, total, err = w.diskSpace()
+	if s, ok := w.local.(interface{ ReusableBytes() int64 }); ok {
+		free += s.ReusableBytes()
+	}
+	return free, total, err
 }
 
 // addBodyFiles adds the files of large bodies. They count toward the store's limit, which stops only new jobs. Like the

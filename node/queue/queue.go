@@ -44,6 +44,9 @@ type Config struct {
 	Paused func(host string) bool
 	// PauseReason, unless nil, names the cause of a pause. Locks are held.
 	PauseReason func(host string) waitreason.Reason
+	// DiskWait, unless nil, returns the latest period in which the Runner starts no job for lack of disk space. Locks are
+	// held.
+	DiskWait func() hold.Period
 	// DefaultHold, unless nil, returns how a host's work waits out an outage. The queue calls it together with Settings.
 	DefaultHold func(host string) hold.Default
 	// Delivery, unless nil, returns the rules for a host's work. The queue calls it together with Settings.

@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/pace"
@@ -22,6 +23,9 @@ func (q *Queue) WaitReason(lane job.Lane, id job.ID, since time.Time) (current, 
 		return waitreason.None, waitreason.None
 	}
 	current, longest = t.currentReason(l), waitreason.Since(t.pace.Waits, l.flow().Waits, since, now)
+	if l.diskWait().Overlap(since, now) > now.Sub(since)/2 {
+		longest = waitreason.DiskSpace
+	}
 	if !l.holdsCalls && t.outage.latest.Overlap(since, now) > now.Sub(since)/2 {
 		longest = waitreason.TargetDown
 	}
@@ -57,7 +61,18 @@ func (t *target) currentReason(l *tenantQueue) waitreason.Reason {
 	if t.outage.active.Load() && !t.paused && !l.holdsCalls && (allHeld || t.outage.Holds(time.Now())) {
 		return waitreason.TargetDown
 	}
+	if !t.paused && l.diskWait().Until.After(time.Now()) { // the waiting jobs hold the target's slots
+		return waitreason.DiskSpace
+	}
 	return waitreason.Current(t.pace.Waits, l.flow().Waits)
+}
+
+// diskWait returns the latest period in which the queue's jobs wait for disk space. The calls of waiting clients never do.
+func (l *tenantQueue) diskWait() hold.Period {
+	if wait := l.target.q.cfg.DiskWait; wait != nil && !l.holdsCalls {
+		return wait()
+	}
+	return hold.Period{}
 }
 
 // stopReason returns why a target that is paused, or whose queue does not run, starts no job.
@@ -95,7 +110,7 @@ func (b *backlogReasons) add(l *tenantQueue, jobs int) {
 // target's rate or concurrency for a limit that it does not model, such as a user's.
 func withReason(b pace.Bottleneck, jobs waitreason.Tally) pace.Bottleneck {
 	reason := jobs.Main()
-	unexplained := b.Limit == pace.LimitPaused || isFallback(b) || reason.LimitsUser()
+	unexplained := b.Limit == pace.LimitPaused || isFallback(b) || reason.LimitsUser() || reason == waitreason.DiskSpace
 	if unexplained && reason.String() != b.Limit {
 		b.Reason = reason
 	}

@@ -90,6 +90,15 @@ func (c *compactionScheduler) pause(d time.Duration) {
 	})
 }
 
+// shortenPause ends the current pause, if any, after d.
+func (c *compactionScheduler) shortenPause(d time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.pauseTimer != nil && c.pauseTimer.Stop() {
+		c.pauseTimer.Reset(d)
+	}
+}
+
 // grant gives free slots to waiting compactions. It counts a slot as used only after Pebble accepts it, so that a concurrent
 // TrySchedule is not denied needlessly. At worst, one extra compaction runs for a while.
 func (c *compactionScheduler) grant() {

@@ -2,6 +2,7 @@ package pebblestore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -10,8 +11,11 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// resultKinds are the kinds of key whose values hold results.
-const resultKinds = string(kindParts) + string(kindPayload) + string(kindState)
+// The kinds of key whose values hold payloads, and results of any size.
+const (
+	payloadKinds = string(kindParts) + string(kindPayload)
+	resultKinds  = payloadKinds + string(kindState)
+)
 
 // indexKept adds a payload to the index of those that are kept for readers, if kept is set.
 func (c *change) indexKept(id job.ID, kept bool, webhook job.WebhookState) {
@@ -95,25 +99,49 @@ func (s *Store) removeOrphans(ctx context.Context) error {
 	return err
 }
 
-// CutResults implements store.ResultKeeper.
-func (s *Store) CutResults(ctx context.Context, bytes int64) (int, error) {
-	cut, err := s.removeKept(ctx, s.keptPayloads(ctx, true), bytes, func(id job.ID) (int64, error) {
+// CutResults implements store.ResultKeeper. A compaction needs free space for the results that it keeps. While it lacks
+// that space, CutResults therefore cuts more than bytes.
+func (s *Store) CutResults(ctx context.Context, bytes int64) (total int, _ error) {
+	for ; ; bytes *= 2 {
+		cut, last, err := s.cutDelivered(ctx, bytes)
+		total += cut
+		if err != nil || s.volume.writesBlocked() {
+			return total, err
+		}
+		if cut > 0 {
+			s.volume.compactions.shortenPause(tablePause)
+			err = s.compactResults(ctx, payloadKinds, last[:])
+		} else if !s.reclaimer.compacted.Swap(true) {
+			if err = s.compactResults(ctx, resultKinds, nil); err != nil {
+				s.reclaimer.compacted.Store(false)
+			}
+		}
+		if !isFull(err) {
+			return total, err
+		}
+		if cut == 0 {
+			return total, nil // Pebble has logged the error
+		}
+	}
+}
+
+// cutDelivered deletes the oldest delivered payloads, of about the given size. It returns their number and the last job.
+func (s *Store) cutDelivered(ctx context.Context, bytes int64) (cut int, last job.ID, err error) {
+	cut, err = s.removeKept(ctx, s.keptPayloads(ctx, true), bytes, func(id job.ID) (int64, error) {
 		state, webhook, err := s.readState(id)
 		if err != nil || webhook.State != job.WebhookDelivered || state.Result == nil { // a redelivery may be pending
 			return 0, errors.Join(err, store.ErrStale)
 		}
+		last = id
 		return state.Result.Length, nil
 	})
-	if err == nil && !s.volume.writesBlocked() && !s.reclaimer.compacted.Swap(true) {
-		if err = s.compactResults(ctx); err != nil {
-			s.reclaimer.compacted.Store(false)
-		}
-	}
-	return cut, err
+	return cut, last, err
 }
 
-// compactResults frees the space of deleted results. It may use the space that other compactions must leave free.
-func (s *Store) compactResults(ctx context.Context) error {
+// compactResults frees the space of deleted results, up to the job lastID unless that is nil. It may use the space that
+// other compactions must leave free. It fails as soon as any compaction lacks space, because Pebble would retry an
+// automatic one forever before it starts this one.
+func (s *Store) compactResults(ctx context.Context, kinds string, lastID []byte) error {
 	ctx, cancel := s.untilClosing(ctx)
 	defer cancel()
 	leave, err := s.beginRead(ctx)
@@ -121,11 +149,13 @@ func (s *Store) compactResults(ctx context.Context) error {
 		return err
 	}
 	defer leave()
-	s.volume.makingRoom.Store(true)
-	defer s.volume.makingRoom.Store(false)
-	for _, kind := range []byte(resultKinds) {
-		if err := s.db.Compact(ctx, []byte{kind}, []byte{kind + 1}, true); err != nil {
-			return err
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	s.volume.makingRoom.Store(&abort)
+	defer s.volume.makingRoom.Store(nil)
+	for _, kind := range []byte(kinds) {
+		if err := s.db.Compact(ctx, []byte{kind}, prefixEnd(append([]byte{kind}, lastID...)), true); err != nil {
+			return cmp.Or(context.Cause(ctx), err)
 		}
 	}
 	return nil

@@ -68,7 +68,8 @@ type volume struct {
 	dir           string
 	lock          *pebble.Lock // lock on dir; nil if Pebble creates the directory
 	blockedWrites atomic.Int64 // writes that are waiting for disk space
-	makingRoom    atomic.Bool  // compactions are urgent, because they free the space of results
+	// makingRoom is set while compactions are urgent, because they free the space of results. It aborts the wait for them.
+	makingRoom atomic.Pointer[context.CancelCauseFunc]
 
 	frozen atomic.Bool   // set once, after err and memFS
 	failed chan struct{} // closed when the volume freezes
@@ -223,7 +224,7 @@ func (v *volume) logFull() {
 
 // lowOnSpace reports whether a file of the given kind must leave the remaining free space to other files.
 func (v *volume) lowOnSpace(p fileKind) bool {
-	return v.ballast.lowOnSpace(p, v.l0.backlogged.Load() || v.makingRoom.Load())
+	return v.ballast.lowOnSpace(p, v.l0.backlogged.Load() || v.makingRoom.Load() != nil)
 }
 
 // backOff delays Pebble's retry after a table could not be written.
@@ -232,6 +233,9 @@ func (v *volume) backOff(p fileKind, full bool) {
 	case full && p == compactionTable:
 		v.l0.compactionFailed()
 		v.compactions.pause(compactionPause) // do not block here: Pebble must first delete the partial output
+		if abort := v.makingRoom.Load(); abort != nil {
+			(*abort)(syscall.ENOSPC)
+		}
 	case full:
 		v.waitForSpace(tablePause)
 	default:

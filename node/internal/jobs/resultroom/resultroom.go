@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/admit"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -39,7 +40,7 @@ type Config struct {
 	Store   store.ResultKeeper
 	Gate    *admit.Gate
 	Sampler *admit.Sampler
-	// Space returns the free and total bytes of the store's volume.
+	// Space returns the bytes that the store can still use, and the size of its volume.
 	Space  func() (free, volume int64, err error)
 	Logger *slog.Logger
 }
@@ -54,6 +55,7 @@ type Guard struct {
 	// starved is set once a result has not fit. Jobs then stop whatever fills the disk, or they would lose theirs too.
 	starved atomic.Bool
 	stopLog ratelog.Limiter
+	stop    atomic.Pointer[hold.Period] // see LatestStop
 
 	mu       sync.Mutex    // guards the fields below
 	passed   chan struct{} // closed at the end of the next pass
@@ -65,22 +67,10 @@ func New(c Config) *Guard {
 	return &Guard{Config: c, wake: make(chan struct{}, 1), passed: make(chan struct{})}
 }
 
-// reusable returns the space that the store has freed without returning it to the volume.
-func (g *Guard) reusable() int64 {
-	if s, ok := g.Store.(interface{ ReusableBytes() int64 }); ok {
-		return s.ReusableBytes()
-	}
-	return 0
-}
-
 // lacking returns how many bytes must be freed before a job may start.
 func (g *Guard) lacking() int64 {
 	r := g.Sampler.Read(time.Now())
-	bytes := startRoom(r) - r.Free
-	if bytes > 0 {
-		bytes -= g.reusable()
-	}
-	return max(bytes, 0)
+	return max(startRoom(r)-r.Free, 0)
 }
 
 // Stopped reports whether no job may start, because its result might not fit.
@@ -94,7 +84,25 @@ func (g *Guard) Stopped() bool {
 
 // MayStart reports whether a job may start. It waits briefly before it returns false, so the caller can ask again at once.
 func (g *Guard) MayStart(ctx context.Context) bool {
-	return !g.Stopped() || ctxtime.Sleep(ctx, retryPause) && !g.Stopped()
+	if !g.Stopped() {
+		return true
+	}
+	now := time.Now()
+	stop := g.LatestStop()
+	if now.After(stop.Until) {
+		stop.Since = now
+	}
+	stop.Until = now.Add(3 * retryPause) // the next call extends it
+	g.stop.Store(&stop)
+	return ctxtime.Sleep(ctx, retryPause) && !g.Stopped()
+}
+
+// LatestStop returns the latest period in which MayStart has kept jobs waiting. It does not block.
+func (g *Guard) LatestStop() hold.Period {
+	if g == nil || g.stop.Load() == nil {
+		return hold.Period{}
+	}
+	return *g.stop.Load()
 }
 
 // Reserve waits until a result of the given size fits. If it reports true, the caller must call Release after the write.
@@ -105,7 +113,7 @@ func (g *Guard) Reserve(ctx context.Context, bytes int) bool {
 	for end := time.Now().Add(resultWait); ; {
 		needed := 2 * g.writing.Add(int64(bytes)) // a store writes its log first
 		free, volume, err := g.Space()
-		if err != nil || free+g.reusable()-needed >= deliveryRoom(volume) {
+		if err != nil || free-needed >= deliveryRoom(volume) {
 			return true
 		}
 		g.Release(bytes)
@@ -186,7 +194,7 @@ func (g *Guard) pass(ctx context.Context) (int, error) {
 		stopped = err == nil && results >= startRoom(r)/2
 	}
 	g.fewResults.Store(lacking > 0 && !stopped)
-	if r.Free+g.reusable() >= 2*deliveryRoom(r.Volume) {
+	if r.Free >= 2*deliveryRoom(r.Volume) {
 		g.starved.Store(false)
 	}
 	if stopped || g.starved.Load() {

@@ -27,6 +27,7 @@ const (
 	UserTPM
 	UserTokensPerDay
 	Order
+	DiskSpace
 
 	count
 )
@@ -51,6 +52,7 @@ var names = [count]string{
 	UserTPM:          "user_tpm",
 	UserTokensPerDay: "user_tokens_per_day",
 	Order:            "order",
+	DiskSpace:        "disk_space",
 }
 
 // String returns the reason's name. It is empty for None, and for a reason that a later release has stored.

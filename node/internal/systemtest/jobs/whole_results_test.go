@@ -38,6 +38,9 @@ func wantWhole(s *fixture.Stage, id, body string) {
 	if err := json.Unmarshal([]byte(text), &keyed); err != nil || keyed != (job.Shown{Body: want, BodyEncoding: encoding}) {
 		s.T.Errorf("GET /results has %d of %d bytes, %v", len(keyed.Body), len(want), err)
 	}
+	if status, text := s.Ask(http.MethodGet, "/jobs/"+id+"/response?offset=5", ""); status != 200 || text != body[5:] {
+		s.T.Errorf("GET /jobs/{id}/response has status %d and %d of %d bytes", status, len(text), len(body)-5)
+	}
 	stream := s.Open(id)
 	defer stream.Close()
 	if events := stream.Rest(); string(events[len(events)-1].Bytes(s.T)) != body {
@@ -165,6 +168,10 @@ func TestJobsWaitWhileUndeliveredResultsFillTheDisk(t *testing.T) {
 		if status, _ := s.Ask(http.MethodGet, "/ready", ""); s.Calls() == len(ids) || status != http.StatusServiceUnavailable {
 			t.Errorf("%d jobs have started, and /ready has status %d", s.Calls(), status)
 		}
+		last := ids[len(ids)-1]
+		if reason := s.Get(last).Progress.WaitReason; reason != "disk_space" {
+			t.Errorf("a queued job waits for %q", reason)
+		}
 		var whole atomic.Int64
 		s.Receiver.Answer(func(r nodetest.Request) nodetest.Reply {
 			if strings.Contains(string(r.Body), body) {
@@ -221,5 +228,27 @@ func TestJobsWaitOnceAResultHasNotFit(t *testing.T) {
 		}
 		s.Node.Disk.Resize(1 << 30)
 		wantWhole(s, s.Ended(second).JobID, body)
+		if reason := s.Get(second).Progress.WaitReason; reason != "disk_space" {
+			t.Errorf("the job has waited for %q", reason)
+		}
+	})
+}
+
+// Results of this size make Pebble begin a compaction that the free space cannot hold.
+func TestFullDiskRecoversOnceResultsAreDelivered(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+		s := &fixture.Stage{Fleet: f, T: t, Target: f.Target("target.test"), Receiver: f.Receiver("receiver.test")}
+		s.Node = f.NewNode("one", fixture.Takes(200, 4))
+		s.Node.MayFail = true // compactions lack space
+		s.Node.Disk.Resize(150 << 20)
+		s.Node.Start()
+		s.Target.Reply(nodetest.Text(incompressible(1_000_000)))
+		s.Receiver.Reply(nodetest.Status(http.StatusServiceUnavailable).With("Retry-After", "60"))
+		for range 170 {
+			s.Submit(fixture.DelayedBy(5*time.Second), func(sub *client.Submission) { sub.WebhookMaxRetries = new(-1) })
+		}
+		time.Sleep(55 * time.Second)
+		s.Receiver.Reply(nodetest.Status(http.StatusOK))
+		s.Until(5*time.Minute, "all started", func() bool { return s.Calls() == 170 })
 	})
 }
