@@ -27,7 +27,7 @@ import (
 
 // Defaults of a Client.
 const (
-	DefaultMaxBytes   = 128 << 20 // JSON can expand a result of 16 MiB six times
+	DefaultMaxBytes   = 64 << 20
 	DefaultReconnects = 8
 )
 

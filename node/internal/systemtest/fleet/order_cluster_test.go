@@ -202,7 +202,7 @@ func TestHeldJobEndsWithTheResultOfTheAbsentMembersJob(t *testing.T) {
 				holder.Start()
 				time.Sleep(2 * time.Minute)
 				got, err := other.Client().Get(t.Context(), repeat.JobID)
-				if err != nil || got.Result == nil || string(got.Result.Body) != "done" {
+				if err != nil || got.Result == nil || got.Result.Body != "done" {
 					t.Errorf("the repeat is %+v, %v", got, err)
 				}
 				if order := arrivals(r, "held"); r.Calls() != 3 || !slices.Equal(order, []int{0, 1}) {
