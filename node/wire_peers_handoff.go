@@ -64,18 +64,30 @@ func (w *peerWiring) addReach() {
 	w.register(feature{Name: "reach", Routes: peerRoute(reach.Path, w.transport.reach), Run: w.transport.reach.Run})
 }
 
-// addDuplicateCheck makes a cluster member ask its peers about its recovered jobs before it runs them.
+// addDuplicateCheck makes a cluster member ask its peers about its recovered and ordered jobs before it runs them.
+// Without a cluster, the node checks only its own store.
 func (w *peerWiring) addDuplicateCheck() {
-	w.duplicates = duplicates.New(duplicates.Config{
-		SelfID: w.cfg.memberID(), Store: w.storage.store, Peers: w.cluster, NonHolders: w.keys.NonHolders, Reaches: w.transport.reach.Reaches,
-		Suspend: w.jobs.queue.SetSuspended, CancelLocal: w.jobs.canceller.Cancel, Logger: w.deps.Logger,
-		Responds: w.keys.Responds, Finish: finishWaiting(w.storage, w.transport, w.jobs),
-	})
+	c := duplicates.Config{
+		SelfID: w.cfg.memberID(), Store: w.storage.store, Peers: duplicates.NoPeers{}, Logger: w.deps.Logger,
+		NonHolders: func(job.Key) func(string) bool { return nil },
+		Suspend:    w.jobs.queue.SetSuspended, CancelLocal: w.jobs.canceller.Cancel,
+		Finish: finishWithPayload(w.storage, w.transport, w.jobs),
+	}
+	if w.cluster != nil {
+		c.Peers = w.cluster
+		c.NonHolders = w.keys.NonHolders
+		c.Responds = w.keys.Responds
+		c.Reaches = w.transport.reach.Reaches
+	}
+	w.duplicates = duplicates.New(c)
 	w.jobs.runner.Worker.Duplicates = w.duplicates
-	w.register(feature{
-		Name: "duplicate check", Routes: w.duplicates.Routes(), Run: w.duplicates.Run,
-		Configure: func(c *api.Config) { c.Cancel = w.duplicates.Cancel },
-	})
+	f := feature{
+		Name: "duplicate check", Run: w.duplicates.Run, Configure: func(c *api.Config) { c.Cancel = w.duplicates.Cancel },
+	}
+	if w.cluster != nil {
+		f.Routes = w.duplicates.Routes()
+	}
+	w.register(f)
 }
 
 // finishWaiting returns a function that ends a job without an attempt. It does nothing if the job is running, changing
@@ -83,7 +95,21 @@ func (w *peerWiring) addDuplicateCheck() {
 func finishWaiting(
 	storage *storageParts, transport *transportParts, jobs *jobParts,
 ) func(context.Context, job.ID, job.End) error {
-	return func(ctx context.Context, id job.ID, end job.End) error {
+	finish := finishWithPayload(storage, transport, jobs)
+	return func(ctx context.Context, id job.ID, end job.End) error { return finish(ctx, id, end, nil) }
+}
+
+// finishWithPayload is finishWaiting for a result whose whole body may be in a payload. A held job sends no webhook with
+// a cut result, because its original has sent the whole.
+func finishWithPayload(
+	storage *storageParts, transport *transportParts, jobs *jobParts,
+) func(context.Context, job.ID, job.End, []byte) error {
+	return func(ctx context.Context, id job.ID, end job.End, payload []byte) error {
+		if payload != nil && storage.resultRoom.Reserve(ctx, len(payload)) {
+			defer storage.resultRoom.Release(len(payload))
+		} else {
+			payload = nil
+		}
 		if !jobs.scheduler.TryLock(id) {
 			return nil
 		}
@@ -94,7 +120,10 @@ func finishWaiting(
 		}
 		defer jobs.holds.Free(id)
 		_, err = jobs.scheduler.Remove(s, func() error {
-			return jobs.completion.End(transport.attempts, worker.Final{Job: s.Job, From: s.State, End: end, Unconfirmed: true})
+			isCut := end.Result != nil && end.Result.Truncated && payload == nil
+			return jobs.completion.End(transport.attempts, worker.Final{
+				Job: s.Job, From: s.State, End: end, Payload: payload, Unconfirmed: true, SkipWebhook: isCut && s.Job.OrderHeld,
+			})
 		})
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/failover"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
@@ -178,6 +179,7 @@ func (w *peerWiring) addFailover() (err error) {
 		Paused: w.limits.policy.Paused, HeldJobs: w.heldJobs, LookupIP: w.deps.LookupIP, Logger: w.deps.Logger,
 		Ready:        func() error { return cmp.Or(w.failover.CheckDrained(), w.checkDraining(), w.features.Ready()) },
 		Lacks:        w.lacks,
+		MayRepeat:    w.mayRepeatLocalJob,
 		PausedOnlyIn: func(region, host string) bool { return w.limits.pauses.PausedOnlyIn(region, host) },
 		RouteTarget: func(name string) string {
 			if route := w.currentRoutes()[name]; route != nil {
@@ -196,6 +198,9 @@ func (w *peerWiring) addFailover() (err error) {
 	if w.jobs.order != nil {
 		w.jobs.order.Peers = w.failover.OrderGate(w.jobs.order.Peers)
 	}
+	if w.duplicates == nil {
+		w.addDuplicateCheck()
+	}
 	w.jobs.runner.Worker.Duplicates = w
 	// The shutdown's own handoff must find the queues at rest.
 	stopping, stop := context.WithCancel(context.Background())
@@ -207,6 +212,16 @@ func (w *peerWiring) addFailover() (err error) {
 	})
 	w.addRegionReach()
 	return nil
+}
+
+// mayRepeatLocalJob is failover.Config.MayRepeat.
+func (w *peerWiring) mayRepeatLocalJob(ctx context.Context, held job.Snapshot) bool {
+	if w.keys != nil {
+		if _, err := w.keys.FindOrdered(ctx, keylookup.OrderQuery{Key: held.Job.Request.OrderHash()}); err != nil {
+			return true
+		}
+	}
+	return w.duplicates.HasOriginal(ctx, held)
 }
 
 // lacks is failover.Config.Lacks.
@@ -252,7 +267,7 @@ func (w *peerWiring) mayBeInOtherRegion(ctx context.Context, q *queue.Queue, lan
 
 // MayStart keeps a job from starting while a peer or another region may run it.
 func (w *peerWiring) MayStart(ctx context.Context, s job.Snapshot) bool {
-	if w.duplicates != nil && !w.duplicates.MayStart(ctx, s) {
+	if !w.duplicates.MayStart(ctx, s) {
 		return false
 	}
 	return !w.mayBeInOtherRegion(ctx, w.jobs.queue, s.Job.Lane(), s.Job.ID)

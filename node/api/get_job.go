@@ -199,7 +199,7 @@ func shownKey(r *job.Request) string {
 // latestStatus returns the response status of the latest attempt that has ended, or 0 if there is none.
 func latestStatus(s job.State) int {
 	if len(s.Attempts) == 0 {
-		return 0
+		return s.ResponseStatus() // the job may have ended with the result of its duplicate
 	}
 	return s.Attempts[len(s.Attempts)-1].Status
 }

@@ -26,7 +26,7 @@ var (
 	// leftOut lists the fields that encodeBatch removes on purpose.
 	leftOut []string
 	// needsThisRelease lists the new fields whose jobs the last release must reject. Empty it after a release.
-	needsThisRelease []string
+	needsThisRelease = []string{"job.Job.OrderHeld"}
 )
 
 const newFieldAdvice = `A node of the last release rejects such a job, so the job cannot move to it during an upgrade. Choose one:
@@ -58,7 +58,7 @@ func TestLastReleaseDecodesEveryField(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	body, err := testCodec(t).encodeBatch(withoutPublicOnly(filledWithout(needsThisRelease)))
+	body, err := testCodec(t).encodeBatch(withoutOptionalFields(filledWithout(needsThisRelease)))
 	if err != nil {
 		t.Fatal(err)
 	}

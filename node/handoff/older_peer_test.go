@@ -20,7 +20,7 @@ import (
 // olderPeer rejects a batch as a release would that lacked a field.
 type olderPeer struct {
 	*world
-	hasField func(*job.Request) bool
+	hasField func(*job.Job) bool
 }
 
 func (w olderPeer) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -33,7 +33,7 @@ func (w olderPeer) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	for _, h := range batch.Work {
-		if w.hasField(&h.Job.Request) {
+		if w.hasField(h.Job) {
 			got := httptest.NewRecorder()
 			http.Error(got, `{"error":"the batch cannot be read: cbor: found unknown field at map element index 7"}`, http.StatusBadRequest)
 			return got.Result(), nil
@@ -53,7 +53,7 @@ func TestJobWithAnUnknownFieldStaysWholeAndTheOthersMoveWhole(t *testing.T) {
 		}
 		a.add("u", 9)
 		var log strings.Builder
-		a.giver.Transport = olderPeer{w, func(q *job.Request) bool { return q.Cost != 0 }}
+		a.giver.Transport = olderPeer{w, func(j *job.Job) bool { return j.Request.Cost != 0 }}
 		a.giver.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		w.want(a.drain(time.Minute), handoff.Report{Handed: 10, Left: 1})
 		for id, j := range map[string]*job.Job{"a": costly, "b": urgent} {
@@ -94,7 +94,7 @@ func TestUsersJobLosesPublicOnlyOnlyAtV0120(t *testing.T) {
 			j.Request.PublicOnly = true
 			_, err := a.Insert(t.Context(), j, store.Default)
 			a.ok(err)
-			a.giver.Transport = olderPeer{w, func(q *job.Request) bool { return isOlder && q.PublicOnly }}
+			a.giver.Transport = olderPeer{w, func(j *job.Job) bool { return isOlder && j.Request.PublicOnly }}
 			w.want(a.drain(time.Minute), handoff.Report{Handed: 1})
 			got, err := w.nodes["b"].Get(t.Context(), j.ID)
 			a.ok(err)
@@ -102,4 +102,17 @@ func TestUsersJobLosesPublicOnlyOnlyAtV0120(t *testing.T) {
 			w.want(got.Job.Request.PublicOnly, !isOlder)
 		})
 	}
+}
+
+func TestHeldJobDoesNotMoveToAPeerThatCannotCheckIt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w := newWorld(t, "a", "b")
+		a, held := w.nodes["a"], w.job("u")
+		held.OrderHeld = true
+		_, err := a.Insert(t.Context(), held, store.Default)
+		a.ok(err)
+		a.add("u", 3)
+		a.giver.Transport = olderPeer{w, func(j *job.Job) bool { return j.OrderHeld }}
+		w.want(a.drain(time.Minute), handoff.Report{Handed: 3, Left: 1})
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -70,8 +71,8 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 	text, err := io.ReadAll(io.LimitReader(got.Body, maxResponseBytes))
 	lacksField := got.StatusCode == http.StatusBadRequest && bytes.Contains(text, []byte("unknown field"))
 	switch {
-	case lacksField && slices.ContainsFunc(work, isPublicOnly):
-		return g.post(ctx, peer, path, withoutPublicOnly(work))
+	case lacksField && slices.ContainsFunc(work, hasOptionalField):
+		return g.post(ctx, peer, path, withoutOptionalFields(work))
 	case lacksField:
 		return nil, invalidBatch, fmt.Errorf("the peer lacks a field of the job, and must be upgraded: %.200s", text)
 	case got.StatusCode == http.StatusBadRequest || got.StatusCode == http.StatusRequestEntityTooLarge:
@@ -86,15 +87,21 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 	return text, responded, nil
 }
 
-func isPublicOnly(h store.Handed) bool { return h.Job.Request.PublicOnly }
+// needsCheck reports whether a job may be a repeat that has yet to run. v0.12.0 would run it, and so must reject it.
+func needsCheck(h store.Handed) bool { return h.Snapshot().MayBeRepeat() && h.Line() == job.Calls }
 
-// withoutPublicOnly returns a batch for v0.12.0, which rejects that field. The jobs then have the rule of those that
-// such a node accepts itself.
-func withoutPublicOnly(work []store.Handed) []store.Handed {
+func hasOptionalField(h store.Handed) bool {
+	return h.Job.Request.PublicOnly || h.Job.OrderHeld && !needsCheck(h)
+}
+
+// withoutOptionalFields returns a batch for v0.12.0, which rejects those fields. Without PublicOnly, the jobs have the
+// rule of those that such a node accepts itself.
+func withoutOptionalFields(work []store.Handed) []store.Handed {
 	work = slices.Clone(work)
 	for i, h := range work {
 		work[i].Job = new(*h.Job)
 		work[i].Job.Request.PublicOnly = false
+		work[i].Job.OrderHeld = needsCheck(h)
 	}
 	return work
 }

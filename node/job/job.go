@@ -30,8 +30,8 @@ type Job struct {
 	Reroutable bool `cbor:"-"`
 	// OrderSync is set for a job with an order key whose client has asked for the durability "sync". Its outcome is synced too.
 	OrderSync bool `cbor:"17,keyasint,omitempty"`
-	// OrderHeld is set during the acceptance of a job that must wait for an absent cluster member. It is not stored.
-	OrderHeld bool `cbor:"-"`
+	// OrderHeld is set for a job that was accepted while a cluster member was absent. It may repeat a job of that member.
+	OrderHeld bool `cbor:"30,keyasint,omitempty"`
 	// OrderSeq sorts the unfinished jobs of an order key. IDs cannot, because they follow each node's clock. It is 0 for other jobs.
 	OrderSeq uint64 `cbor:"16,keyasint,omitempty"`
 	// Trace is nil unless the node that accepted the job had tracing on.

@@ -48,3 +48,11 @@ func CheckOrderKey(field, key string) error {
 	}
 	return nil
 }
+
+// MayBeRepeat reports whether a job is OrderHeld and has never started. Its start follows the check for an original.
+func (s Snapshot) MayBeRepeat() bool { return s.Job.OrderHeld && s.State.Tried == 0 }
+
+// GivesWayTo reports whether a job leaves its idempotency key to another job, so that one store can have both.
+func (s Snapshot) GivesWayTo(other Snapshot) bool {
+	return s.MayBeRepeat() && (!other.MayBeRepeat() || other.Job.OrderSeq <= s.Job.OrderSeq)
+}

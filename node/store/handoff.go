@@ -133,7 +133,8 @@ const (
 	Adopted Verdict = 1
 	// Held means that the store has this copy of the job or a newer one, or had one and handed it off.
 	Held Verdict = 2
-	// Taken means that another job in the store has the same idempotency key.
+	// Taken means that another job in the store has the same idempotency key. If one of the two gives way to the other
+	// (job.Snapshot.GivesWayTo), the store instead keeps both, and the key maps to the other.
 	Taken Verdict = 3
 	// Unsettled means that the store has an older copy of the job that it cannot replace yet.
 	Unsettled Verdict = 4

@@ -111,6 +111,8 @@ type Final struct {
 	Payload []byte // the full response body, if the result in End is truncated
 	// Unconfirmed sends the webhook even if a stream receives the result.
 	Unconfirmed bool
+	// SkipWebhook records the webhook as skipped.
+	SkipWebhook bool
 
 	series  *jobmetrics.Target // the metrics of the job's target, if the caller has already looked them up
 	request calls.Request      // the last request of a route's call, if that has ended the job
@@ -148,7 +150,7 @@ func (e *Ending) End(ctx context.Context, f Final) error {
 	}
 	s := &job.Snapshot{Job: f.Job, State: next, Webhook: job.Webhook{State: job.WebhookPending, Order: entry.Order}}
 	settle = func() { place.Push(entry, s) }
-	if void {
+	if void || f.SkipWebhook {
 		settle = func() { e.skip(ctx, s, place) }
 	}
 	e.recorded(ctx, f, *s)
@@ -156,7 +158,7 @@ func (e *Ending) End(ctx context.Context, f Final) error {
 		return nil
 	}
 	last, encoded := e.terminalEvent(ctx, s, f.Payload)
-	if f.Unconfirmed || void {
+	if f.Unconfirmed || void || f.SkipWebhook {
 		e.Listeners.Publish(f.Job.ID, last)
 		encoded.Release()
 		return nil

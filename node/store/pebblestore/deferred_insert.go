@@ -52,7 +52,7 @@ func (s *Store) writeDeferredLoop() {
 
 // writeDeferred writes those jobs among ids that are unwritten, as InsertBegun writes any other job.
 func (s *Store) writeDeferred(ctx context.Context, ids ...job.ID) error {
-	return s.transitionMany(ctx, ids, func(c *change) (_ func(), err error) {
+	return s.transitionMany(ctx, ids, nil, func(c *change) (_ func(), err error) {
 		var written []openAttempt
 		for _, id := range ids {
 			if open, _ := s.attempts.get(id); open.unwritten != nil {

@@ -103,7 +103,7 @@ func (s *Store) Offers(ctx context.Context) iter.Seq2[store.Offered, error] {
 // Offer marks work as offered to a peer. It implements store.HandOff.
 func (s *Store) Offer(ctx context.Context, peer string, work []store.Handed) ([]store.Handed, error) {
 	var taken []store.Handed // the commit callback may read this after ctx has ended
-	err := s.transitionMany(ctx, idsOf(work), func(c *change) (func(), error) {
+	err := s.transitionMany(ctx, idsOf(work), nil, func(c *change) (func(), error) {
 		c.durable = true
 		seen := make(map[job.ID]bool, len(work))
 		for _, h := range work {
@@ -225,7 +225,7 @@ func (s *Store) isRestored(h store.Handed) (bool, error) {
 	return h.Stands(now), nil
 }
 
-// Forget deletes offered jobs that the peer now has. It implements store.HandOff. An offered job does not expire, so no other job
+// Forget deletes offered jobs that the peer now has. It implements store.HandOff. An offered job does not expire, so only its original
 // can take its idempotency key in the meantime.
 func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) error {
 	return s.deleteOffered(ctx, peer, work, true)
@@ -272,7 +272,9 @@ func (s *Store) deleteOffered(ctx context.Context, peer string, work []store.Han
 func (s *Store) endOffers(
 	ctx context.Context, peer string, work []store.Handed, end func(*change, store.Handed) error,
 ) error {
-	return s.transitionMany(ctx, idsOf(work), func(c *change) (func(), error) {
+	// An original may be taking the idempotency key of a held job.
+	held := slices.DeleteFunc(slices.Clone(work), func(h store.Handed) bool { return !h.Job.OrderHeld })
+	return s.transitionMany(ctx, idsOf(work), keysOf(held), func(c *change) (func(), error) {
 		ended := make(map[job.ID]bool, len(work))
 		for _, h := range work {
 			id := h.Job.ID
@@ -298,8 +300,10 @@ func idsOf(work []store.Handed) []job.ID {
 }
 
 // transitionMany is like transition, but changes many jobs atomically.
-func (s *Store) transitionMany(ctx context.Context, ids []job.ID, build func(*change) (func(), error)) error {
-	release, err := s.lockMany(ctx, ids, nil)
+func (s *Store) transitionMany(
+	ctx context.Context, ids []job.ID, keys []job.KeyHash, build func(*change) (func(), error),
+) error {
+	release, err := s.lockMany(ctx, ids, keys)
 	if err != nil {
 		return s.wrapIfFull(err)
 	}

@@ -16,30 +16,73 @@ func (s *Store) Judge(ctx context.Context, work []store.Handed) ([]store.Adoptio
 		return nil, err
 	}
 	defer leave()
-	return s.judgeAll(ctx, work)
+	list, _, err := s.judgeAll(ctx, work)
+	return list, err
 }
 
-func (s *Store) judgeAll(ctx context.Context, work []store.Handed) ([]store.Adoption, error) {
+// keyOwners maps idempotency keys to the jobs of a batch that take them.
+type keyOwners map[job.KeyHash]job.Snapshot
+
+func (o keyOwners) has(j *job.Job) bool { return o[j.Request.Key().Hash()].Job == j }
+
+func (s *Store) judgeAll(ctx context.Context, work []store.Handed) ([]store.Adoption, keyOwners, error) {
 	list := make([]store.Adoption, len(work))
 	today := time.Now().UnixMilli() / dayMS
-	var batch adoptionBatch
+	adopted := make(map[job.ID]bool)
+	owners := make(keyOwners)
 	for i, h := range work {
-		v, err := s.judge(ctx, h, today)
-		if err != nil {
-			return nil, err
+		v, err := s.judge(h, today)
+		switch {
+		case v != store.Adopted:
+		case adopted[h.Job.ID]:
+			v = store.Unsettled
+		case h.Job.RedriveOf.IsZero():
+			v, err = s.claimKey(ctx, h.Snapshot(), owners)
 		}
-		list[i].Verdict = batch.judge(h, v)
+		if err != nil {
+			return nil, nil, err
+		}
+		if v == store.Adopted {
+			adopted[h.Job.ID] = true
+		}
+		list[i].Verdict = v
 	}
 	// After the store has failed, a job that reads as Held may never have reached the disk.
 	if err := s.volume.failure(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return list, nil
+	return list, owners, nil
 }
 
-// judge returns the verdict for one job, ignoring the rest of its batch. If the local record is corrupt, the verdict is always
+// claimKey adds an incoming job to owners if it gets its idempotency key. Its verdict is Adopted or Taken.
+func (s *Store) claimKey(ctx context.Context, in job.Snapshot, owners keyOwners) (store.Verdict, error) {
+	hash := in.Job.Request.Key().Hash()
+	rival, taken := owners[hash]
+	if !taken {
+		holder, found, err := s.holder(ctx, hash)
+		if taken = found && holder.ID != in.Job.ID; taken {
+			rival, err = s.snapshot(holder.ID)
+		}
+		if errors.Is(err, store.ErrCorrupt) {
+			return store.Taken, nil
+		}
+		if ignoreNotFound(err) != nil {
+			return 0, err
+		}
+		taken = taken && err == nil
+	}
+	switch {
+	case !taken || rival.GivesWayTo(in):
+		owners[hash] = in
+	case !in.GivesWayTo(rival):
+		return store.Taken, nil
+	}
+	return store.Adopted, nil
+}
+
+// judge returns the verdict for one job, ignoring its idempotency key. If the local record is corrupt, the verdict is always
 // Unsettled, because the version of the local copy is unknown.
-func (s *Store) judge(ctx context.Context, h store.Handed, today int64) (store.Verdict, error) {
+func (s *Store) judge(h store.Handed, today int64) (store.Verdict, error) {
 	id := h.Job.ID
 	left, err := s.tombstoneMoves(today, id)
 	var here *job.Job
@@ -61,41 +104,7 @@ func (s *Store) judge(ctx context.Context, h store.Handed, today int64) (store.V
 			v = store.Adopted
 		}
 	}
-	if v != store.Adopted || !h.Job.RedriveOf.IsZero() {
-		return v, nil
-	}
-	holder, taken, err := s.holder(ctx, h.Job.Request.Key().Hash())
-	if errors.Is(err, store.ErrCorrupt) || taken && holder.ID != id {
-		return store.Taken, nil
-	}
-	return v, err
-}
-
-// adoptionBatch tracks the IDs and idempotency keys that one Adopt call inserts, to detect duplicates within the call.
-type adoptionBatch struct {
-	ids  map[job.ID]bool
-	keys map[job.KeyHash]bool
-}
-
-func (b *adoptionBatch) judge(h store.Handed, v store.Verdict) store.Verdict {
-	if v != store.Adopted {
-		return v
-	}
-	if b.ids == nil {
-		b.ids, b.keys = make(map[job.ID]bool), make(map[job.KeyHash]bool)
-	}
-	if b.ids[h.Job.ID] {
-		return store.Unsettled
-	}
-	b.ids[h.Job.ID] = true
-	if h.Job.RedriveOf.IsZero() {
-		hash := h.Job.Request.Key().Hash()
-		if b.keys[hash] {
-			return store.Taken
-		}
-		b.keys[hash] = true
-	}
-	return v
+	return v, nil
 }
 
 // Adopt inserts jobs from another store. It implements store.HandOff.
@@ -146,14 +155,15 @@ func (s *Store) buildAdopt(
 	if s.volume.full() {
 		return nil, nil, store.ErrFull
 	}
-	if list, err = s.judgeAll(ctx, work); err != nil {
+	list, owners, err := s.judgeAll(ctx, work)
+	if err != nil {
 		return nil, nil, err
 	}
 	for i, h := range work {
 		if list[i].Verdict != store.Adopted {
 			continue
 		}
-		if err := s.adoptOne(c, h); err != nil {
+		if err := s.adoptOne(c, h, owners.has(h.Job)); err != nil {
 			return nil, nil, err
 		}
 		list[i].Entry = h.Place()
@@ -169,7 +179,7 @@ func (s *Store) buildAdopt(
 
 // adoptOne adds one job, in place of an older copy that is offered or finished. It always writes the state and the
 // pending webhook, so that no record of that copy remains.
-func (s *Store) adoptOne(c *change, h store.Handed) error {
+func (s *Store) adoptOne(c *change, h store.Handed, ownsKey bool) error {
 	j, id := h.Job, h.Job.ID
 	ended, inLane := h.Line() == job.Deliveries, h.DueAt() == 0
 	var buf [128]byte
@@ -182,7 +192,7 @@ func (s *Store) adoptOne(c *change, h store.Handed) error {
 		c.set(appendTimed(buf[:0], kindDeadline, j.Deadline, id), nil)
 		c.setOrdered(j)
 	}
-	if j.RedriveOf.IsZero() {
+	if ownsKey {
 		c.setHolder(j, j.Request.Key().Hash())
 	}
 	st := h.State

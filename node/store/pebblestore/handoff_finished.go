@@ -108,7 +108,7 @@ func (s *Store) unexpiredBefore(ctx context.Context, before []byte) (page []expi
 // ids must be distinct. It returns how many copies were new, or store.ErrFull at once if the disk is full.
 //
 // A copy keeps its expiry and enters neither the webhook queue nor the ledger. It takes its idempotency key unless another
-// job has that key here.
+// job has that key here and does not give way.
 func (s *Store) Import(ctx context.Context, copies []store.Handed) (int, error) {
 	release, err := s.lockMany(ctx, idsOf(copies), keysOf(copies))
 	if err != nil {
@@ -136,15 +136,23 @@ func (s *Store) importAll(ctx context.Context, c *change, copies []store.Handed)
 	if s.volume.full() && !mayUseBallast(copies) {
 		return nil, store.ErrFull
 	}
-	taken := make(map[job.KeyHash]bool, len(copies)) // keys assigned by this change
+	owners := make(keyOwners, len(copies))
 	for _, h := range copies {
 		wanted, err := s.wantsCopy(h.Job)
 		if wanted {
-			err = errors.Join(s.importJob(c, h), s.importKey(ctx, c, h.Job, taken))
+			err = s.importJob(c, h)
 			added = append(added, h.Job.ID)
+		}
+		if wanted && err == nil && indexesKey(h.Job) {
+			_, err = s.claimKey(ctx, h.Snapshot(), owners)
 		}
 		if err != nil {
 			return nil, err
+		}
+	}
+	for _, h := range copies {
+		if owners.has(h.Job) {
+			c.setHolder(h.Job, h.Job.Request.Key().Hash())
 		}
 	}
 	return added, s.volume.failure()
@@ -194,23 +202,6 @@ func (s *Store) importJob(c *change, h store.Handed) error {
 		s.setRecord(c, appendID(buf[:0], kindJob, id), h.Job, 0),
 		s.setRecord(c, appendID(buf[:0], kindState, id), h.State, 0),
 		s.setRecord(c, appendTimed(buf[:0], kindExpiry, h.State.ExpiresAt, id), h.Webhook, 0))
-}
-
-// importKey assigns a job its idempotency key if no other job has the key.
-func (s *Store) importKey(ctx context.Context, c *change, j *job.Job, taken map[job.KeyHash]bool) error {
-	hash := j.Request.Key().Hash()
-	if !indexesKey(j) || taken[hash] {
-		return nil
-	}
-	switch _, held, err := s.holder(ctx, hash); {
-	case held, errors.Is(err, store.ErrCorrupt):
-		return nil
-	case err != nil:
-		return err
-	}
-	taken[hash] = true
-	c.setHolder(j, hash)
-	return nil
 }
 
 // finishedUntil returns when a job expires, or 0 if the job is not here or not finished.

@@ -16,29 +16,29 @@ func (s *Store) Judge(ctx context.Context, work []store.Handed) ([]store.Adoptio
 
 func (db *database) judgeAll(work []store.Handed) ([]store.Adoption, error) {
 	list := make([]store.Adoption, len(work))
-	ids, keys := make(map[job.ID]bool), make(map[job.KeyHash]bool) // adopted earlier in this batch
+	ids := make(map[job.ID]bool) // adopted earlier in this batch
+	owners := make(map[job.KeyHash]job.Snapshot)
 	for i, h := range work {
 		v, err := db.judge(h)
-		key, ownsKey := h.Job.Request.Key().Hash(), h.Job.RedriveOf.IsZero()
+		if v == store.Adopted && ids[h.Job.ID] {
+			v = store.Unsettled
+		} else if v == store.Adopted {
+			v, _, err = db.claimKey(h.Snapshot(), owners)
+		}
 		switch {
 		case errors.Is(err, store.ErrCorrupt): // the version of the local copy is unknown
 			v = store.Unsettled
 		case err != nil:
 			return nil, err
-		case v != store.Adopted:
-		case ids[h.Job.ID]:
-			v = store.Unsettled
-		case ownsKey && keys[key]:
-			v = store.Taken
-		default:
-			ids[h.Job.ID], keys[key] = true, keys[key] || ownsKey
+		case v == store.Adopted:
+			ids[h.Job.ID] = true
 		}
 		list[i].Verdict = v
 	}
 	return list, nil
 }
 
-// judge returns the verdict for one job, ignoring the rest of its batch.
+// judge returns the verdict for one job, ignoring its idempotency key.
 func (db *database) judge(h store.Handed) (store.Verdict, error) {
 	left, err := db.number(`SELECT moves FROM tombstones WHERE id = ?`, h.Job.ID[:])
 	if err != nil {
@@ -54,14 +54,43 @@ func (db *database) judge(h store.Handed) (store.Verdict, error) {
 	if v == store.Unsettled && h.Line() == job.Deliveries && here.finished() {
 		v = store.Adopted // a redelivery that a client requested at another node replaces the finished copy
 	}
-	if v != store.Adopted {
-		return v, nil
+	return v, nil
+}
+
+// claimKey reports whether an incoming job gets its idempotency key. Its verdict is Adopted or Taken. owners has the
+// jobs of the batch that get their keys and are not stored yet. It may be nil.
+func (db *database) claimKey(in job.Snapshot, owners map[job.KeyHash]job.Snapshot) (store.Verdict, bool, error) {
+	if !in.Job.RedriveOf.IsZero() {
+		return store.Adopted, false, nil
 	}
-	rival, err := db.rival(h.Job)
-	if rival != nil && rival.ID != h.Job.ID {
-		v = store.Taken
+	hash := in.Job.Request.Key().Hash()
+	rival, taken := owners[hash]
+	if !taken {
+		holder, err := db.rival(in.Job)
+		if err != nil {
+			return 0, false, err
+		}
+		if taken = holder != nil && holder.ID != in.Job.ID; taken {
+			r, err := db.loadEvenIfExpired(holder.ID)
+			if errors.Is(err, store.ErrCorrupt) {
+				return store.Taken, false, nil
+			}
+			if err != nil {
+				return 0, false, err
+			}
+			rival = r.snapshot()
+		}
 	}
-	return v, err
+	switch {
+	case !taken || rival.GivesWayTo(in):
+		if owners != nil {
+			owners[hash] = in
+		}
+		return store.Adopted, true, nil
+	case in.GivesWayTo(rival):
+		return store.Adopted, false, nil
+	}
+	return store.Taken, false, nil
 }
 
 // Adopt inserts jobs from another store. It implements store.HandOff.
@@ -73,7 +102,7 @@ func (s *Store) Adopt(ctx context.Context, work []store.Handed) ([]store.Adoptio
 		list, err := db.judgeAll(work)
 		for i := 0; i < len(list) && err == nil; i++ {
 			if list[i].Verdict == store.Adopted {
-				list[i].Entry, err = db.createCopy(work[i], work[i].Job.RedriveOf.IsZero())
+				list[i].Entry, err = db.createCopy(work[i])
 			}
 		}
 		return list, err
@@ -81,7 +110,11 @@ func (s *Store) Adopt(ctx context.Context, work []store.Handed) ([]store.Adoptio
 }
 
 // createCopy stores a job from another store and returns its queue entry. Queued work goes to the tail of its tenant queue.
-func (db *database) createCopy(h store.Handed, ownsKey bool) (job.Entry, error) {
+func (db *database) createCopy(h store.Handed) (job.Entry, error) {
+	_, ownsKey, err := db.claimKey(h.Snapshot(), nil)
+	if err != nil {
+		return job.Entry{}, err
+	}
 	r := &record{job: h.Job, State: h.State, Webhook: h.Webhook}
 	r.State.Order, r.Webhook.Order = 0, 0
 	if !r.finished() && h.DueAt() == 0 {
@@ -99,7 +132,7 @@ func (db *database) createCopy(h store.Handed, ownsKey bool) (job.Entry, error) 
 // many copies were new, or store.ErrFull at once if the disk is full.
 //
 // A copy keeps its expiry and enters neither the webhook queue nor the ledger. It takes its idempotency key unless another job has
-// that key here.
+// that key here and does not give way.
 func (s *Store) Import(ctx context.Context, copies []store.Handed) (int, error) {
 	return write(ctx, s, true, func(db *database) (added int, err error) {
 		if s.Full() {
@@ -119,12 +152,9 @@ func (s *Store) Import(ctx context.Context, copies []store.Handed) (int, error) 
 	})
 }
 
-// importCopy stores a job, with its idempotency key unless another job has that key.
+// importCopy stores a job, with its idempotency key unless another job keeps that key.
 func (db *database) importCopy(h store.Handed) error {
-	rival, err := db.rival(h.Job)
-	if err == nil {
-		_, err = db.createCopy(h, h.Job.RedriveOf.IsZero() && (rival == nil || rival.ID == h.Job.ID))
-	}
+	_, err := db.createCopy(h)
 	return err
 }
 

@@ -123,7 +123,7 @@ func (m *memory) Judge(ctx context.Context, work []store.Handed) (list []store.A
 
 func (d *Disk) judge(work []store.Handed) []store.Adoption {
 	list := make([]store.Adoption, len(work))
-	ids, keys := make(map[job.ID]bool), make(map[job.KeyHash]bool)
+	ids, keys := make(map[job.ID]bool), make(map[job.KeyHash]job.Snapshot)
 	for i, h := range work {
 		var here *job.Job
 		offered := false
@@ -135,16 +135,22 @@ func (d *Disk) judge(work []store.Handed) []store.Adoption {
 			v = store.Adopted // a redelivery that a client requested at another node replaces the finished copy
 		}
 		hash, keyed := h.Job.Request.Key().Hash(), h.Job.RedriveOf.IsZero()
-		holder := d.live(d.keys[hash])
+		in, rival := h.Snapshot(), keys[hash]
+		if holder := d.live(d.keys[hash]); rival.Job == nil && holder != nil {
+			rival = holder.snapshot()
+		}
+		getsKey := rival.Job == nil || rival.Job.ID == h.Job.ID || rival.GivesWayTo(in)
 		switch {
 		case v != store.Adopted:
-		case keyed && (keys[hash] && !ids[h.Job.ID] || holder != nil && holder.job.ID != h.Job.ID):
+		case keyed && !getsKey && !in.GivesWayTo(rival):
 			v = store.Taken
 		case ids[h.Job.ID]:
 			v = store.Unsettled
 		default:
 			ids[h.Job.ID] = true
-			keys[hash] = keys[hash] || keyed
+			if keyed && getsKey {
+				keys[hash] = in
+			}
 		}
 		list[i].Verdict = v
 	}
@@ -185,7 +191,7 @@ func (d *Disk) adopt(h store.Handed) job.Entry {
 		r.webhook.Order = place.Order
 	}
 	d.jobs[h.Job.ID] = r
-	if h.Job.RedriveOf.IsZero() {
+	if rival := d.live(d.keys[r.key]); h.Job.RedriveOf.IsZero() && (rival == nil || rival.snapshot().GivesWayTo(h.Snapshot())) {
 		d.keys[r.key] = h.Job.ID
 	}
 	return place

@@ -2,6 +2,7 @@ package storetest
 
 import (
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -146,6 +147,27 @@ func adoptTaken(h *harness) {
 	holder, err := h.s.Find(h.ctx, mine.Request.Key().Hash())
 	h.ok(err)
 	h.equal(holder.ID, mine.ID)
+}
+
+// adoptHeld has a held job and its original meet in each order, in one batch and in two.
+func adoptHeld(h *harness) {
+	for _, name := range []string{"held first", "original first", "held first, together", "original first, together"} {
+		original := store.NewHanded(job.Snapshot{Job: h.job(key(name))}, nil)
+		held := store.NewHanded(job.Snapshot{Job: h.job(key(name), func(j *job.Job) { j.OrderHeld = true })}, nil)
+		work := []store.Handed{original, held}
+		if strings.HasPrefix(name, "held") {
+			slices.Reverse(work)
+		}
+		if strings.HasSuffix(name, "together") {
+			h.equal(h.adopt(work...), []store.Verdict{store.Adopted, store.Adopted})
+		} else {
+			h.equal(append(h.adopt(work[0]), h.adopt(work[1])...), []store.Verdict{store.Adopted, store.Adopted})
+		}
+		h.ok(h.s.Forget(h.ctx, "peer", h.offer("peer", held.Job.ID)))
+		holder, err := h.s.Find(h.ctx, original.Job.Request.Key().Hash())
+		h.ok(err)
+		h.equal(holder.ID, original.Job.ID)
+	}
 }
 
 func adoptRerun(h *harness) {

@@ -23,6 +23,7 @@ func handOffTests() map[string]func(*harness) {
 		"HandOff/adopted twice":                     adoptTwice,
 		"HandOff/concurrent Adopt calls":            adoptTogether,
 		"HandOff/a key is taken":                    adoptTaken,
+		"Adopt/a held job and its original":         adoptHeld,
 		"HandOff/a redrive takes no key":            adoptRerun,
 		"HandOff/jobs of one batch":                 adoptBatch,
 		"HandOff/a copy that comes back":            adoptBack,

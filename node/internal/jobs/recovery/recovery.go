@@ -96,7 +96,7 @@ func AfterCrash(s job.Snapshot, a job.Attempt, p Policy) job.State {
 
 // ForAdoption returns another process's job in the form in which it is stored. An open attempt, which began at startedAt, counts as
 // interrupted, as it does after a restart.
-func ForAdoption(ctx context.Context, local store.Finder, h store.Handed, startedAt int64, p Policy) store.Handed {
+func ForAdoption(ctx context.Context, local store.Jobs, h store.Handed, startedAt int64, p Policy) store.Handed {
 	if !h.State.Phase().Ended() && h.State.Open() {
 		h.State = AfterCrash(h.Snapshot(), job.Attempt{Number: h.State.Tried, StartedAt: startedAt}, p)
 		if h.State.Phase().Ended() && h.Job.HasWebhook() && !h.Job.Voided(h.State) {
@@ -106,7 +106,11 @@ func ForAdoption(ctx context.Context, local store.Finder, h store.Handed, starte
 	if !h.Finished() && h.Job.RedriveOf.IsZero() {
 		// The key was accepted again meanwhile. Both jobs were acknowledged, so both are kept. A rerun needs no key.
 		if rival, err := local.Find(ctx, h.Job.Request.Key().Hash()); err == nil && rival.ID != h.Job.ID {
-			h.Job.RedriveOf = rival.ID
+			here, err := local.Get(ctx, rival.ID)
+			givesWay := err == nil && (here.GivesWayTo(h.Snapshot()) || h.Snapshot().GivesWayTo(here))
+			if !givesWay { // a held job and its original must not both run
+				h.Job.RedriveOf = rival.ID
+			}
 		}
 	}
 	return h

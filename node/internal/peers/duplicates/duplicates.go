@@ -7,6 +7,7 @@
 // One scan checks the whole backlog in the background. A job that gets a permit before the scan ends is checked on its own.
 //
 // So is every job with an order key, because the node accepts those while a member that may have their twins is absent.
+// The twin of such a held job may have come to the node itself, where it takes the idempotency key.
 package duplicates
 
 import (
@@ -45,8 +46,8 @@ type Config struct {
 	Reaches func(ctx context.Context, target string) bool
 	// Suspend is queue.Queue.SetSuspended.
 	Suspend func(lane job.Lane, id job.ID, suspend bool)
-	// Finish ends a job if it is waiting.
-	Finish func(ctx context.Context, id job.ID, end job.End) error
+	// Finish ends a job if it is waiting. payload is the whole body of a truncated result, or nil.
+	Finish func(ctx context.Context, id job.ID, end job.End, payload []byte) error
 	// CancelLocal cancels a job of this node, but not its twin.
 	CancelLocal func(ctx context.Context, id job.ID) (job.Snapshot, error)
 	Logger      *slog.Logger
@@ -151,18 +152,38 @@ func (s *Service) check(ctx context.Context, ids ...job.ID) {
 
 // checkOrdered is check for a job with an order key. The job may have waited for a member that check still skips.
 func (s *Service) checkOrdered(ctx context.Context, local job.Snapshot) {
+	c, twins := s.orderedTwins(ctx, local)
+	if t, ok := s.preferred(c, twins); ok {
+		s.yield(c, t)
+	}
+}
+
+// HasOriginal reports whether a held job repeats a job of this cluster. If that one has ended, it ends the held job.
+func (s *Service) HasOriginal(ctx context.Context, held job.Snapshot) bool {
+	c, twins := s.orderedTwins(ctx, held)
+	twins = slices.DeleteFunc(twins, func(t twin) bool { return t.ID == c.ID })
+	if t, _ := s.preferred(c, twins); t.Ended {
+		s.copyResult(ctx, c.ID, t)
+	}
+	return len(twins) > 0
+}
+
+func (s *Service) orderedTwins(ctx context.Context, local job.Snapshot) (c candidate, _ []twin) {
 	lacksTenant := s.NonHolders(local.Job.Request.Key())
 	peers := slices.DeleteFunc(s.Peers.PeerIDs(), func(peer string) bool {
 		return lacksTenant(peer) || !s.Responds(peer) && (s.isSkipped(peer) || !s.recovered(local.Job.ID))
 	})
-	if len(peers) == 0 || !mayYield(local) {
-		return
+	if len(peers) == 0 && !local.MayBeRepeat() || !mayYield(local) {
+		return c, nil
 	}
-	c := candidateOf(local.Job)
-	twins, _ := s.ask(ctx, query{Jobs: []candidate{c}}, peers)
-	if t, ok := s.preferred(c, twins[0]); ok {
-		s.yield(c, t)
+	c = candidateOf(local.Job)
+	q := query{Jobs: []candidate{c}}
+	twins, _ := s.ask(ctx, q, peers)
+	if !local.MayBeRepeat() {
+		return c, twins[0]
 	}
+	here, _ := s.ask(ctx, q, []string{s.SelfID}) // last, because the original may be moving here
+	return c, append(twins[0], here[0]...)
 }
 
 // CheckInherited checks work that the node is about to store, and returns that of which no member has a current copy.

@@ -25,6 +25,8 @@ const (
 	// A peer that misses askTimeout is skipped for skipFor, so that it does not delay each job.
 	askTimeout = 2 * time.Second
 	skipFor    = 30 * time.Second
+	// payloadTimeout bounds the download of a whole result.
+	payloadTimeout = 30 * time.Second
 )
 
 // Peers reaches the other members of the cluster.
@@ -35,6 +37,18 @@ type Peers interface {
 	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
 	Get(ctx context.Context, id, path string, read func(status int, body io.Reader) error) error
 }
+
+// NoPeers is the Peers of a node without a cluster. Another region can send it a held job and its twin.
+type NoPeers struct{ Peers }
+
+// AwaitMembers implements Peers.
+func (NoPeers) AwaitMembers(context.Context) {}
+
+// PeerIDs implements Peers.
+func (NoPeers) PeerIDs() []string { return nil }
+
+// Vanished implements Peers.
+func (NoPeers) Vanished() []string { return nil }
 
 // query asks for the twins of jobs. The response maps an index of Jobs to a twin. Both are CBOR.
 type query struct {
@@ -202,11 +216,34 @@ func (s *Service) stateOf(ctx context.Context, t twin) (state job.State, err err
 	return state, err
 }
 
+// payloadOf returns as much of a twin's result as its node has, or nil if that runs v0.12.0.
+func (s *Service) payloadOf(ctx context.Context, t twin) (payload []byte, err error) {
+	if t.node == s.SelfID {
+		if payload, err = s.Store.Payload(ctx, t.ID); errors.Is(err, store.ErrNotFound) {
+			return nil, nil
+		}
+		return payload, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, payloadTimeout)
+	defer cancel()
+	err = s.Peers.Get(ctx, t.node, path+"/"+t.ID.String()+"/payload", func(status int, body io.Reader) error {
+		switch status {
+		case http.StatusNotFound:
+			return nil
+		case http.StatusOK:
+			return cborcodec.Read(body, &payload)
+		}
+		return fmt.Errorf("status %d", status)
+	})
+	return payload, err
+}
+
 // Routes returns the routes that peers call.
 func (s *Service) Routes() []mux.Route {
 	return []mux.Route{
 		{Pattern: "POST " + path, Access: mux.Peer, Handler: http.HandlerFunc(s.serveQuery)},
 		{Pattern: "GET " + path + "/{id}", Access: mux.Peer, Handler: http.HandlerFunc(s.serveState)},
+		{Pattern: "GET " + path + "/{id}/payload", Access: mux.Peer, Handler: http.HandlerFunc(s.servePayload)},
 	}
 }
 
@@ -227,4 +264,14 @@ func (s *Service) serveState(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	cborcodec.Respond(w, found.State)
+}
+
+func (s *Service) servePayload(w http.ResponseWriter, r *http.Request) {
+	id, _ := job.ParseID(r.PathValue("id"))
+	payload, err := s.payloadOf(r.Context(), twin{ID: id, node: s.SelfID})
+	if err != nil {
+		httpjson.Error(w, http.StatusInternalServerError, err.Error())
+		return
+	}
+	cborcodec.Respond(w, payload)
 }

@@ -79,8 +79,17 @@ func (s *Service) copyResult(ctx context.Context, id job.ID, t twin) bool {
 	if err != nil || !state.Phase().Ended() {
 		return false
 	}
+	var payload []byte
+	if state.Result != nil && state.Result.Truncated {
+		if payload, err = s.payloadOf(ctx, t); err != nil {
+			return false
+		}
+		if len(payload) <= len(state.Result.Body) { // only the start is left
+			payload = nil
+		}
+	}
 	end := job.End{Status: state.Status, At: time.Now().UnixMilli(), Keep: state.ExpiresAt - state.EndedAt, Reason: state.Reason, Result: state.Result}
-	return s.Finish(ctx, id, end) == nil && s.hasEnded(ctx, id)
+	return s.Finish(ctx, id, end, payload) == nil && s.hasEnded(ctx, id)
 }
 
 // Cancel cancels a job. If the job yields, Cancel cancels its twin, which decides the outcome of both.

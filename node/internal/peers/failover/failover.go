@@ -68,6 +68,8 @@ type Config struct {
 	Ready func() error
 	// Lacks names a route or pool that this node does not have, or returns "". Either argument may be empty.
 	Lacks func(route, pool string) string
+	// MayRepeat reports whether this region has the original of a held job, or an absent member that may have it.
+	MayRepeat func(ctx context.Context, held job.Snapshot) bool
 	// RoutingKey returns the key that selects a job's owner in a cluster.
 	RoutingKey func(*job.Job) string
 	// HasClient reports whether a client of a route waits at this node for a job.

@@ -156,9 +156,14 @@ func (s *Service) peerFor(d destination, j *job.Job, tried []string) (handoff.Pe
 	return handoff.Peer{}, false
 }
 
-// move hands off the work for which choose returns a peer.
+// move hands off the work for which choose returns a peer. A held job leaves only after its original, because no
+// other region would find that one here.
 func (s *Service) move(ctx context.Context, choose func(store.Handed) (handoff.Peer, bool)) handoff.Report {
-	report, err := s.giver.Move(ctx, mover{s.Scheduler, s.Store, choose})
+	checked := func(h store.Handed) (handoff.Peer, bool) {
+		peer, ok := choose(h)
+		return peer, ok && (!h.Snapshot().MayBeRepeat() || !s.MayRepeat(ctx, h.Snapshot()))
+	}
+	report, err := s.giver.Move(ctx, mover{s.Scheduler, s.Store, checked})
 	if s.logFailure(ctx, err); report.Doubt > 0 {
 		chans.Notify(s.doubts)
 	}

@@ -287,3 +287,45 @@ func TestDrainedRegionRunsTheJobsThatNoRegionTakes(t *testing.T) {
 		w.Until(20*time.Second, "all jobs have run", func() bool { return len(w.ran()) == len(ids) })
 	})
 }
+
+func TestHeldRepeatsDoNotRunInAnotherRegion(t *testing.T) {
+	for _, to := range []string{"iad", "ord"} { // a cluster and a lone node
+		t.Run(to, func(t *testing.T) {
+			run(t, 2, func(t *testing.T, w *world) {
+				var user string
+				for i := 0; user == ""; i++ {
+					if o, err := w.ams[1].Client().Owner(t.Context(), strconv.Itoa(i)); err != nil || o.Local {
+						user = strconv.Itoa(i)
+					}
+				}
+				submit := func(name string, edit ...func(*client.Submission)) string {
+					return w.submit(w.ams[0], name, append(edit, func(s *client.Submission) { s.UserID, s.OrderKey = user, "key" })...)
+				}
+				drain := func(region string) {
+					if _, err := w.ord[0].Client().DrainRegion(t.Context(), region, false); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(10 * time.Second)
+				}
+				if to == "ord" {
+					drain("iad")
+				}
+				submit("done")
+				submit("first", delayed)
+				time.Sleep(3 * time.Second)
+				w.ams[1].Kill(nodetest.ProcessDeath)
+				time.Sleep(3 * time.Second)
+				held := []string{submit("done"), submit("first"), submit("second")}
+				drain("ams")
+				w.ams[1].Start()
+				w.finish(held...)
+				if got := w.ran(); !slices.Equal(got, []string{"done", "first", "second"}) {
+					t.Errorf("the target got %v", got)
+				}
+				if move := w.drain(false); !move.Done || move.To != to {
+					t.Errorf("the drain ended with %+v", move)
+				}
+			})
+		})
+	}
+}
