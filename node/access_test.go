@@ -118,6 +118,7 @@ var endpoints = []struct {
 		"/internal/cluster/assent",
 		"/internal/handoff", "/internal/handoff/finished", "/internal/slot/", "/internal/via/", "GET /fleet/node",
 		"GET /fleet/region", "GET /internal/cluster/duplicates/{id}", "GET /internal/jobs/redriven",
+		"GET /internal/cluster/duplicates/{id}/payload",
 		"GET /internal/replay", "GET /internal/streams/{id}", "POST /fleet/region/reload",
 		"POST /internal/cluster/batches", "POST /internal/cluster/census", "POST /internal/cluster/departed",
 		"POST /internal/cluster/digests", "POST /internal/cluster/duplicates", "POST /internal/cluster/keys",

@@ -64,7 +64,7 @@ func (r heldRepeats) want(at *nodetest.Node, repeat string, requests ...string) 
 	if err != nil || got.Result == nil {
 		r.T.Fatalf("the repeat has no result: %v", err)
 	}
-	if string(got.Result.Body) != r.result || got.ResponseStatus != 200 {
+	if got.Result.Body != r.result || got.ResponseStatus != 200 {
 		r.T.Errorf("the repeat has %d bytes and the status %d", len(got.Result.Body), got.ResponseStatus)
 	}
 	if hooks := r.Receiver.Of(repeat); len(hooks) != 1 || hooks[0].Message.Body != r.result {
