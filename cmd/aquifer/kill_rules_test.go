@@ -89,7 +89,6 @@ func (h *history) badEnd() (list []string) {
 				list = append(list, fmt.Sprintf("a webhook of %d bytes lacks the whole response", len(d.body)))
 			}
 		}
-		want = want[:64<<10]
 	}
 	if body, err := h.job.Result.Bytes(); err != nil || string(body) != string(want) {
 		list = append(list, fmt.Sprintf("result %.100q (%v)", body, err))
