@@ -175,6 +175,22 @@ func (c *Config) hasFailedTTL() bool {
 	return c.failedTTLSet || c.FailedTTLSeconds != defaultSeconds
 }
 
+// history returns how long finished jobs stay while there is room. A retention that the operator has set gets no history.
+func (c *Config) history() (h job.History) {
+	const day = 24 * time.Hour
+	if !c.hasCompletedTTL() {
+		h.Completed = 3 * day
+		h.Key = day - 30*time.Minute // so that a daily job with a fixed key still runs
+	}
+	if !c.hasFailedTTL() {
+		h.Failed = 14 * day
+	}
+	return h
+}
+
+// keyRetention returns how long a completed job can hold its idempotency key.
+func (c *Config) keyRetention() time.Duration { return max(c.CompletedTTL(), c.history().Key) }
+
 // transcriptsInValkey reports whether the node keeps transcripts in Valkey rather than on its disk.
 func (c *Config) transcriptsInValkey() bool {
 	_, err := c.Valkey.problem()

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/pebblestore"
 	"github.com/aquifer-fleet/aquifer/node/store/sqlitestore"
@@ -25,6 +26,8 @@ type StoreOptions struct {
 	Ledger bool
 	// FailedTTL is the least time for which a job is kept after its webhook has failed or was rejected. See store.Transitions.
 	FailedTTL time.Duration
+	// History says how long a store.Indexer keeps such a job beyond that.
+	History job.History
 	// Logger and Registerer are the node's own, and never nil.
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -34,7 +37,8 @@ type StoreOptions struct {
 func (e *env) openStore(ctx context.Context) (store.Store, error) {
 	if e.deps.OpenStore != nil {
 		s, err := e.deps.OpenStore(ctx, StoreOptions{
-			Path: e.cfg.DBPath, Ledger: e.cfg.Drain.Enabled, FailedTTL: e.cfg.FailedTTL(), Logger: e.deps.Logger, Registerer: e.deps.Registry,
+			Path: e.cfg.DBPath, Ledger: e.cfg.Drain.Enabled, FailedTTL: e.cfg.FailedTTL(), History: e.cfg.history(),
+			Logger: e.deps.Logger, Registerer: e.deps.Registry,
 		})
 		if err != nil {
 			return nil, fmt.Errorf("open store: %w", err)
@@ -48,7 +52,7 @@ func (e *env) openStore(ctx context.Context) (store.Store, error) {
 	s, err := pebblestore.Open(ctx, pebblestore.Options{
 		Dir: e.cfg.DBPath, Ledger: e.cfg.Drain.Enabled, FS: e.deps.FS, FlushInterval: c.FlushInterval(), SyncInterval: c.WALSyncInterval(),
 		CacheBytes: e.cacheBytes(), MaxBytes: e.dbLimit(), MaxOpenFiles: e.storeFiles(), FailedTTL: e.cfg.FailedTTL(),
-		Logger: e.deps.Logger, Registerer: e.deps.Registry,
+		History: e.cfg.history(), Logger: e.deps.Logger, Registerer: e.deps.Registry,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("DB_PATH: %w", err)
@@ -64,7 +68,7 @@ func (e *env) openSQLite(ctx context.Context) (store.Store, error) {
 	}
 	s, err := sqlitestore.Open(ctx, sqlitestore.Options{
 		Path: e.cfg.DBPath, Ledger: e.cfg.Drain.Enabled, FlushInterval: e.cfg.Pebble.FlushInterval(), CacheBytes: e.cacheBytes(),
-		FailedTTL: e.cfg.FailedTTL(), Logger: e.deps.Logger, Registerer: e.deps.Registry,
+		FailedTTL: e.cfg.FailedTTL(), History: e.cfg.history(), Logger: e.deps.Logger, Registerer: e.deps.Registry,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("DB_PATH: %w", err)

@@ -242,6 +242,7 @@ func (w *jobWiring) newCompletion() *worker.Ending {
 	c.Calls, c.Finished = w.telemetry.calls, w.jobFinished
 	c.WaitReason = w.longestWaitReason
 	c.Files = w.storage.bodies
+	c.History = w.storage.history
 	if o := w.observer(); o != nil {
 		c.Dispatched, c.Finished = o.dispatched, func(s job.Snapshot) { w.jobFinished(s); o.ended(s) }
 	}

@@ -27,6 +27,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/results"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -39,6 +40,7 @@ type storageParts struct {
 	replicator   *replication.Replicator // nil without replication
 	superseded   context.Context         // ends when another process has started with this node's ID
 	recovery     recovery.Policy
+	history      job.History         // zero unless the store can make room
 	shared       *idempotency.Shared // nil without a shared idempotency store
 	gate         *admit.Gate
 	resultRoom   *resultroom.Guard // nil unless the store keeps whole results
@@ -77,7 +79,10 @@ func (w *storageWiring) build(ctx context.Context) (err error) {
 		return err
 	}
 	w.store, w.superseded = w.local, context.Background()
-	w.recovery = recovery.Policy{FailedTTL: w.cfg.FailedTTL(), Delivery: w.delivery}
+	if _, ok := w.local.(store.Indexer); ok {
+		w.history = w.cfg.history()
+	}
+	w.recovery = recovery.Policy{FailedTTL: w.cfg.FailedTTL(), History: w.history, Delivery: w.delivery}
 	w.pairs, _ = w.local.(store.KeyValues)
 	if err := w.addTokenRecord(ctx); err != nil {
 		return err

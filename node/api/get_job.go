@@ -165,7 +165,7 @@ func (h *handler) summaryOf(s job.Snapshot) summary {
 			LastError: s.Webhook.LastError, LastLocation: s.Webhook.LastLocation, DeliveredAt: s.Webhook.DeliveredAt,
 		},
 	}
-	v.IdempotentKey, v.OrderKey, v.ResponseStatus = shownKey(r), r.OrderKey, latestStatus(s.State)
+	v.IdempotentKey, v.OrderKey, v.ResponseStatus = shownKey(r), r.OrderKey, s.State.LatestStatus()
 	v.Route, v.Model, v.RequestWithheld = r.Route, routing.ModelOf(r.Call), r.Withheld != nil
 	if rules := h.Delivery.Of(s.Job); rules.SetsRetries(s.Job) {
 		v.MaxRetries, v.RetriesFromTarget = rules.MaxRetries, true
@@ -194,14 +194,6 @@ func shownKey(r *job.Request) string {
 		return ""
 	}
 	return r.KeyName
-}
-
-// latestStatus returns the response status of the latest attempt that has ended, or 0 if there is none.
-func latestStatus(s job.State) int {
-	if len(s.Attempts) == 0 {
-		return s.ResponseStatus() // the job may have ended with the result of its duplicate
-	}
-	return s.Attempts[len(s.Attempts)-1].Status
 }
 
 func (h *handler) detailOf(s job.Snapshot) detail {

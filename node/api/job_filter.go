@@ -43,7 +43,7 @@ func filterParams() []string {
 
 // jobFilter selects the jobs to list, cancel or redrive.
 type jobFilter struct {
-	// query is the part that the store applies. The rest is not in store.Query, because a custom store would ignore new fields.
+	// query is the part that the store applies. It gets the conditions only as hints, which a custom store ignores.
 	query store.Query
 	conditions
 	scope fanout.Scope
@@ -208,7 +208,7 @@ func flagParam(params url.Values, name string) (bool, error) {
 }
 
 func (c conditions) match(s job.Snapshot) bool {
-	status, changedAt := latestStatus(s.State), cmp.Or(s.State.EndedAt, s.Job.CreatedAt)
+	status, changedAt := s.State.LatestStatus(), cmp.Or(s.State.EndedAt, s.Job.CreatedAt)
 	return (c.maxStatus == 0 || c.minStatus <= status && status <= c.maxStatus) &&
 		strings.HasPrefix(s.State.Reason, c.reason) &&
 		strings.HasPrefix(shownKey(&s.Job.Request), c.keyPrefix) &&
@@ -216,6 +216,13 @@ func (c conditions) match(s job.Snapshot) bool {
 		c.matchesReceiver(s.Job) &&
 		changedAt >= c.since && (c.until == 0 || changedAt < c.until) &&
 		(!c.redrivable || c.mayRedrive(s))
+}
+
+func (c conditions) hints() store.Hints {
+	return store.Hints{
+		MinStatus: c.minStatus, MaxStatus: c.maxStatus, Reason: c.reason, KeyPrefix: c.keyPrefix, Since: c.since, Until: c.until,
+		OrderKey: c.orderKey, Receiver: strings.TrimPrefix(c.receiver, anyReceiver), Redrivable: c.redrivable,
+	}
 }
 
 func (c conditions) matchesReceiver(j *job.Job) bool {

@@ -130,6 +130,7 @@ func (h *handler) selectLocal(ctx context.Context, f jobFilter) (found selection
 	q, pages := f.query, 1
 	if f.conditions != (conditions{}) {
 		q.Limit, pages = maxLimit, maxStorePages
+		q.Hints = f.hints()
 	}
 	for range pages {
 		got, err := h.Jobs.List(ctx, q)

@@ -223,11 +223,11 @@ func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 	}
 	holder, err := store.FindKey(ctx, in.Store, s.Request.Key())
 	switch {
-	case err == nil:
+	case err == nil && holder.Blocks(s.Request.Payload()):
 		return in.duplicate(ctx, s.Request, holder)
 	case draining != nil:
 		return Receipt{}, draining
-	case !errors.Is(err, store.ErrNotFound):
+	case err != nil && !errors.Is(err, store.ErrNotFound):
 		return Receipt{}, storeFault(err)
 	}
 	if in.FindInRegions != nil { // before the peers, to which the job may be moving

@@ -17,7 +17,7 @@ const (
 	ScopeShared
 )
 
-// Key is an idempotency key with its scope. At most one unfinished or retained job has a given Key.
+// Key is an idempotency key with its scope. At most one job holds a given Key; see KeyHold.
 type Key struct {
 	Scope  Scope
 	UserID string // empty for ScopeShared
@@ -57,6 +57,17 @@ func (k Key) WireHash() string {
 	var digits [2 * len(sum)]byte
 	hex.Encode(digits[:], sum[:])
 	return string(digits[:])
+}
+
+// Tenant returns a hash of the key's user, or of the key itself if it is shared. All nodes compute the same value.
+func (k Key) Tenant() uint64 {
+	name := k.UserID
+	if k.Scope == ScopeShared {
+		name = k.WireHash()
+	}
+	var buf [hashBufSize]byte
+	sum := sha256.Sum256(append(buf[:0], name...))
+	return binary.BigEndian.Uint64(sum[:])
 }
 
 // PayloadHash is a fingerprint of a request. Two requests with equal fingerprints send the same thing to the target.

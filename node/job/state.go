@@ -65,6 +65,13 @@ type State struct {
 	// ExpiresAt is when the retention of the finished job ends, in Unix ms. It is 0 until the job ends. The store extends it
 	// if the job's webhook fails or is rejected.
 	ExpiresAt int64 `cbor:"10,keyasint,omitempty"`
+	// HistoryFrom is when the minimum retention ends, in Unix ms, or 0 if that is ExpiresAt. The node may then delete the
+	// job for room.
+	HistoryFrom int64 `cbor:"16,keyasint,omitempty"`
+	// KeyUntil is the end of KeyHeldForRepeats, in Unix ms, or 0.
+	KeyUntil int64 `cbor:"17,keyasint,omitempty"`
+	// KeyLapsed is set by a redelivery after the minimum retention, which does not renew the idempotency key.
+	KeyLapsed bool `cbor:"18,keyasint,omitempty"`
 	// Direct is set if the first attempt was a direct one. That attempt does not count against Request.MaxRetries.
 	Direct bool `cbor:"11,keyasint,omitempty"`
 	// ThrottledAt is when ThrottleGrace began, in Unix ms; 0 if it has not.

@@ -123,7 +123,12 @@ type Inserted struct {
 type Holder struct {
 	ID      job.ID
 	Payload job.PayloadHash
+	// OnlyRepeats is set if the job's hold is job.KeyHeldForRepeats.
+	OnlyRepeats bool
 }
+
+// Blocks reports whether a request with the job's idempotency key and the given payload is a duplicate.
+func (h Holder) Blocks(payload job.PayloadHash) bool { return !h.OnlyRepeats || h.Payload == payload }
 
 // Query selects jobs to list. Zero fields select everything.
 type Query struct {
@@ -133,9 +138,10 @@ type Query struct {
 	Webhook job.WebhookState // state of the webhook delivery
 	Limit   int              // maximum number of jobs; must be positive
 	Before  job.ID           // pagination cursor: selects only jobs older than this one
+	Hints   Hints
 }
 
-// Matches reports whether a job meets the query's conditions, apart from Before.
+// Matches reports whether a job meets the query's conditions, apart from Before and Hints.
 func (q Query) Matches(s job.Snapshot) bool {
 	return (q.UserID == "" || q.UserID == s.Job.Request.UserID) &&
 		(q.Status == "" || q.Status == s.State.Phase()) &&

@@ -64,6 +64,8 @@ type EndingConfig struct {
 	FinishingOrdered func(j *job.Job) (done func())
 	// WaitReason returns what has delayed a queued job the longest since the given time. It may be nil.
 	WaitReason func(j *job.Job, since time.Time) waitreason.Reason
+	// History extends the retention that an End gives.
+	History job.History
 	// Files keeps a large terminal event for its streams. It may be nil.
 	Files *tempfile.Dir
 	// Tracer is nil if tracing is off. A Worker uses the Tracer of its Ending.
@@ -129,6 +131,7 @@ func (e *Ending) End(ctx context.Context, f Final) error {
 	if !ok {
 		return store.ErrStale
 	}
+	next = e.History.Extend(f.Job, next)
 	if f.End.Last == nil {
 		next.WaitReason = e.waitReason(f.Job, &next, time.UnixMilli(f.End.At))
 	}

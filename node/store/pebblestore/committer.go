@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"runtime"
 	"slices"
 	"sync"
@@ -236,7 +237,8 @@ func (c *committer) merge(changes []*change) (*pebble.Batch, error) {
 	clear(c.writes)
 	if last := job.Order(c.lastSeq.Load()); last > c.reservedSeq {
 		c.reservedSeq = last + 1 + seqReserveStep
-		return batch, setMeta(batch, metaSequence, uint64(c.reservedSeq))
+		reserved := uint64(c.reservedSeq)
+		return batch, errors.Join(setMeta(batch, metaSequence, reserved), setMeta(batch, metaSequenceCopy, reserved))
 	}
 	if batch.Empty() { // Sync submits no writes, and Pebble does not sync an empty batch
 		err := batch.LogData(nil, nil)

@@ -81,7 +81,7 @@ func describeKey(key []byte) (what string, id job.ID) {
 		kindWebhook: "delivery", kindExpiry: "expiry entry", kindLedger: "ledger entry", kindFlushed: "flushed job",
 		kindOffer: "offer", kindOverride: "target override", kindTombstone: "handoff tombstone",
 		kindPin: "redirect pin", kindPinExpiry: "expiry of a redirect pin", kindOrdered: "order key entry",
-		kindParts: "response body", kindKept: "result index",
+		kindParts: "response body", kindKept: "result index", kindDigest: "digest", kindUnsuccessful: "digest",
 	}
 	what = names[key[0]]
 	switch key[0] {
@@ -98,7 +98,7 @@ func describeKey(key []byte) (what string, id job.ID) {
 // wellFormed reports whether a key has the right length for its kind. Queue keys vary in length, and laneReader validates them.
 func wellFormed(key []byte) bool {
 	switch key[0] {
-	case kindJob, kindState, kindAttempt, kindWebhook, kindPayload, kindFlushed, kindOffer, kindKept:
+	case kindJob, kindState, kindAttempt, kindWebhook, kindPayload, kindFlushed, kindOffer, kindKept, kindDigest, kindUnsuccessful:
 		return len(key) == 1+idLen
 	case kindDeadline, kindExpiry:
 		return len(key) == 1+timeLen+idLen

@@ -103,7 +103,7 @@ func corruptValues(t *testing.T, s *Store, kind byte, mine func(id job.ID) bool)
 // For each key kind, the test corrupts the records of one cohort. The store must open, and every scan must still return all jobs
 // of the other cohort.
 func TestScansSkipCorruptRecords(t *testing.T) {
-	for _, kind := range []byte("adhjklmpstuwx") {
+	for _, kind := range []byte("adhjklmpstuwxyY") {
 		t.Run(string(kind), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var log bytes.Buffer
@@ -130,7 +130,7 @@ func TestScansSkipCorruptRecords(t *testing.T) {
 						t.Errorf("get of an unreadable job: %v", err)
 					}
 				}
-				if n := s.corrupt.count.Load(); kind != kindMeta && kind != kindUser && kind != kindPayload && (n == 0 || n > int64(keys)+1) {
+				if n := s.corrupt.count.Load(); kind != kindMeta && !strings.Contains("upyY", string(kind)) && (n == 0 || n > int64(keys)+1) {
 					t.Errorf("%d unreadable records counted, %d are", n, keys+1)
 				}
 				time.Sleep(2 * time.Minute) // past all deadlines and expiry times
@@ -142,7 +142,7 @@ func TestScansSkipCorruptRecords(t *testing.T) {
 				if _, err := s.Get(t.Context(), good.settled); !errors.Is(err, store.ErrNotFound) {
 					t.Errorf("the readable job has not expired: %v", err)
 				}
-				if after := countKeys(t, s); after < before-2*5 {
+				if after := countKeys(t, s); after < before-2*7 {
 					t.Errorf("%d keys are left of %d", after, before)
 				}
 			})

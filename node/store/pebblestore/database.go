@@ -187,7 +187,10 @@ func (s *Store) checkVersion() error {
 	}
 	b := s.db.NewBatch()
 	defer func() { _ = b.Close() }()
-	if err := setMeta(b, metaVersion, formatVersion); err != nil {
+	if found == 0 {
+		err = setMeta(b, metaIndexed, 1)
+	}
+	if err := errors.Join(err, setMeta(b, metaVersion, formatVersion)); err != nil {
 		return err
 	}
 	return b.Commit(pebble.Sync)

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/listing"
 )
 
 // entryCache holds the queue entries of recently queued work, so that the next transition usually needs no database read. It is
@@ -15,12 +16,13 @@ type entryCache struct {
 	slots [4096]cachedEntry
 }
 
-// cachedEntry is a cached queue entry. expiresAt, payload and kept are set only for webhook deliveries.
+// cachedEntry is a cached queue entry. The fields after entry are set only for webhook deliveries.
 type cachedEntry struct {
 	entry     job.Entry
 	expiresAt int64 // the job's expiry time, in Unix ms
 	payload   bool  // the full response body is stored under its own key
 	kept      bool  // that body is kept for readers
+	digest    listing.Digest
 }
 
 // pair returns the two slots that may hold an ID. It selects them by the ID's random bits.

@@ -255,7 +255,7 @@ func (s *Store) deleteOffered(ctx context.Context, peer string, work []store.Han
 		c.removeOrdered(j)
 		kinds := []byte{kindJob, kindState}
 		if h.Line() == job.Deliveries {
-			kinds = append(kinds, kindWebhook, kindFlushed)
+			kinds = append(kinds, kindWebhook, kindFlushed, kindDigest, kindUnsuccessful)
 			s.removePayload(c, id)
 		}
 		for _, kind := range kinds {

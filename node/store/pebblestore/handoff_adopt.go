@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/keyclaim"
 )
 
 // Judge is a dry run of Adopt. It implements store.HandOff.
@@ -16,20 +17,30 @@ func (s *Store) Judge(ctx context.Context, work []store.Handed) ([]store.Adoptio
 		return nil, err
 	}
 	defer leave()
-	list, _, err := s.judgeAll(ctx, work)
-	return list, err
+	return s.judgeAll(ctx, work, newKeyOwners())
 }
 
-// keyOwners maps idempotency keys to the jobs of a batch that take them.
-type keyOwners map[job.KeyHash]job.Snapshot
+// keyOwners records what becomes of the idempotency keys of a batch.
+type keyOwners struct {
+	jobs map[job.KeyHash]job.Snapshot // the jobs of the batch that take their keys
+	lost [][2]job.ID                  // the arguments of markRerun
+}
 
-func (o keyOwners) has(j *job.Job) bool { return o[j.Request.Key().Hash()].Job == j }
+func newKeyOwners() *keyOwners { return &keyOwners{jobs: make(map[job.KeyHash]job.Snapshot)} }
 
-func (s *Store) judgeAll(ctx context.Context, work []store.Handed) ([]store.Adoption, keyOwners, error) {
+// markReruns must be called once the batch is stored.
+func (s *Store) markReruns(ctx context.Context, o *keyOwners) {
+	for _, ids := range o.lost {
+		s.markRerun(ctx, ids[0], ids[1])
+	}
+}
+
+func (o *keyOwners) has(j *job.Job) bool { return o.jobs[j.Request.Key().Hash()].Job == j }
+
+func (s *Store) judgeAll(ctx context.Context, work []store.Handed, owners *keyOwners) ([]store.Adoption, error) {
 	list := make([]store.Adoption, len(work))
 	today := time.Now().UnixMilli() / dayMS
 	adopted := make(map[job.ID]bool)
-	owners := make(keyOwners)
 	for i, h := range work {
 		v, err := s.judge(h, today)
 		switch {
@@ -40,7 +51,7 @@ func (s *Store) judgeAll(ctx context.Context, work []store.Handed) ([]store.Adop
 			v, err = s.claimKey(ctx, h.Snapshot(), owners)
 		}
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		if v == store.Adopted {
 			adopted[h.Job.ID] = true
@@ -49,18 +60,18 @@ func (s *Store) judgeAll(ctx context.Context, work []store.Handed) ([]store.Adop
 	}
 	// After the store has failed, a job that reads as Held may never have reached the disk.
 	if err := s.volume.failure(); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	return list, owners, nil
+	return list, nil
 }
 
 // claimKey adds an incoming job to owners if it gets its idempotency key. Its verdict is Adopted or Taken.
-func (s *Store) claimKey(ctx context.Context, in job.Snapshot, owners keyOwners) (store.Verdict, error) {
+func (s *Store) claimKey(ctx context.Context, in job.Snapshot, owners *keyOwners) (store.Verdict, error) {
 	hash := in.Job.Request.Key().Hash()
-	rival, taken := owners[hash]
+	rival, taken := owners.jobs[hash]
 	if !taken {
-		holder, found, err := s.holder(ctx, hash)
-		if taken = found && holder.ID != in.Job.ID; taken {
+		holder, err := s.holder(ctx, hash)
+		if taken = err == nil && !holder.ID.IsZero() && holder.ID != in.Job.ID; taken {
 			rival, err = s.snapshot(holder.ID)
 		}
 		if errors.Is(err, store.ErrCorrupt) {
@@ -71,13 +82,20 @@ func (s *Store) claimKey(ctx context.Context, in job.Snapshot, owners keyOwners)
 		}
 		taken = taken && err == nil
 	}
-	switch {
-	case !taken || rival.GivesWayTo(in):
-		owners[hash] = in
-	case !in.GivesWayTo(rival):
-		return store.Taken, nil
+	if !taken {
+		owners.jobs[hash] = in
+		return store.Adopted, nil
 	}
-	return store.Adopted, nil
+	verdict, takes := keyclaim.Decide(in, rival)
+	winner, loser := rival, in
+	if takes {
+		winner, loser = in, rival
+		owners.jobs[hash] = in
+	}
+	if keyclaim.Reruns(winner.Job.ID, loser.Job.ID, loser) {
+		owners.lost = append(owners.lost, [2]job.ID{loser.Job.ID, winner.Job.ID})
+	}
+	return verdict, nil
 }
 
 // judge returns the verdict for one job, ignoring its idempotency key. If the local record is corrupt, the verdict is always
@@ -115,7 +133,8 @@ func (s *Store) Adopt(ctx context.Context, work []store.Handed) ([]store.Adoptio
 	}
 	c := s.newChange()
 	c.unlock = release
-	list, added, err := s.buildAdopt(ctx, c, work)
+	owners := newKeyOwners()
+	list, added, err := s.buildAdopt(ctx, c, work, owners)
 	if err != nil || len(added) == 0 {
 		return list, s.abort(c, err)
 	}
@@ -125,6 +144,7 @@ func (s *Store) Adopt(ctx context.Context, work []store.Handed) ([]store.Adoptio
 	if err != nil {
 		return nil, err
 	}
+	s.markReruns(ctx, owners)
 	for i := range list {
 		if list[i].Entry.Order != 0 {
 			list[i].Entry.Order += first - 1
@@ -145,7 +165,7 @@ func keysOf(work []store.Handed) (keys []job.KeyHash) {
 
 // buildAdopt adds the writes that insert the jobs to c. The returned entries have relative sequence numbers, starting at 1.
 func (s *Store) buildAdopt(
-	ctx context.Context, c *change, work []store.Handed,
+	ctx context.Context, c *change, work []store.Handed, owners *keyOwners,
 ) (list []store.Adoption, added []job.ID, err error) {
 	leave, err := s.beginRead(ctx)
 	if err != nil {
@@ -155,7 +175,7 @@ func (s *Store) buildAdopt(
 	if s.volume.full() {
 		return nil, nil, store.ErrFull
 	}
-	list, owners, err := s.judgeAll(ctx, work)
+	list, err = s.judgeAll(ctx, work, owners)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -203,6 +223,7 @@ func (s *Store) adoptOne(c *change, h store.Handed, ownsKey bool) error {
 	}
 	if ended {
 		c.removeOrdered(j)
+		c.replaceDigest(h.Snapshot())
 		err = errors.Join(err, s.removeFinished(c, id), s.adoptDelivery(c, h))
 	}
 	c.setDelayHint(id, h.State)

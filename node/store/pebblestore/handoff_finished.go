@@ -116,7 +116,8 @@ func (s *Store) Import(ctx context.Context, copies []store.Handed) (int, error) 
 	}
 	c := s.newChange()
 	c.unlock, c.durable = release, true
-	added, err := s.importAll(ctx, c, copies)
+	owners := newKeyOwners()
+	added, err := s.importAll(ctx, c, copies, owners)
 	if err != nil || len(added) == 0 {
 		return 0, s.abort(c, err)
 	}
@@ -124,10 +125,11 @@ func (s *Store) Import(ctx context.Context, copies []store.Handed) (int, error) 
 	if _, err := s.commit(ctx, c); err != nil {
 		return 0, err
 	}
+	s.markReruns(ctx, owners)
 	return len(added), nil
 }
 
-func (s *Store) importAll(ctx context.Context, c *change, copies []store.Handed) (added []job.ID, err error) {
+func (s *Store) importAll(ctx context.Context, c *change, copies []store.Handed, owners *keyOwners) (added []job.ID, err error) {
 	leave, err := s.beginRead(ctx)
 	if err != nil {
 		return nil, err
@@ -136,7 +138,6 @@ func (s *Store) importAll(ctx context.Context, c *change, copies []store.Handed)
 	if s.volume.full() && !mayUseBallast(copies) {
 		return nil, store.ErrFull
 	}
-	owners := make(keyOwners, len(copies))
 	for _, h := range copies {
 		wanted, err := s.wantsCopy(h.Job)
 		if wanted {
@@ -194,6 +195,7 @@ func (s *Store) importJob(c *change, h store.Handed) error {
 		c.removeOrdered(h.Job)
 	}
 	c.set(appendUser(buf[:0], h.Job.Request.UserID, id), nil)
+	c.replaceDigest(h.Snapshot())
 	if keepsPayload {
 		c.setPayload(id, h.Payload)
 		c.indexKept(id, h.State.Result.KeptWhole(), h.Webhook.State)

@@ -11,17 +11,19 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/listing"
 )
 
 // removal holds the data needed to delete a job's keys. It omits the job's body, because many jobs are deleted at once.
 type removal struct {
 	expiryEntry
-	payload bool // the full response body may still be stored
-	userID  string
-	moves   int
-	bytes   int // size of the request body
-	hash    job.KeyHash
-	ownsKey bool // the idempotency key maps to this job; false if a newer job took it, or for a redrive
+	payload      bool // the full response body may still be stored
+	unsuccessful bool // see listing.Digest.Unsuccessful
+	userID       string
+	moves        int
+	bytes        int // size of the request body
+	hash         job.KeyHash
+	ownsKey      bool // the idempotency key maps to this job; false if a newer job took it, or for a redrive
 }
 
 // Delete deletes finished jobs before they expire. It implements store.Deleter.
@@ -155,6 +157,10 @@ func (s *Store) readRequest(get lookup, r *removal) error {
 	}
 	if err == nil {
 		r.userID, r.moves, r.bytes, r.hash = j.Request.UserID, j.Moves, len(j.Request.Body), j.Request.Key().Hash()
+		_ = get(appendID(nil, kindDigest, r.id), func(value []byte) error { // List skips a digest without a job
+			r.unsuccessful = !listing.Digest(value).Valid() || listing.Digest(value).Unsuccessful()
+			return nil
+		})
 	}
 	return err
 }
@@ -174,6 +180,10 @@ func (s *Store) deleteJob(c *change, r *removal) error {
 	c.remove(appendUser(buf[:0], r.userID, r.id))
 	c.remove(appendID(buf[:0], kindJob, r.id))
 	c.remove(appendID(buf[:0], kindState, r.id))
+	c.remove(appendID(buf[:0], kindDigest, r.id))
+	if r.unsuccessful {
+		c.remove(appendID(buf[:0], kindUnsuccessful, r.id))
+	}
 	if r.ownsKey {
 		c.remove(appendKey(buf[:0], r.hash))
 	}

@@ -1,6 +1,7 @@
 package pebblestore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/keyclaim"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
@@ -37,13 +39,14 @@ type start struct {
 // add inserts a job.
 func (s *Store) add(ctx context.Context, j *job.Job, at start, d store.Durability) (store.Inserted, error) {
 	var hash job.KeyHash
+	var former keyEntry
 	if indexesKey(j) {
 		hash = j.Request.Key().Hash()
 		if err := s.keyLocks.lock(ctx, hash); err != nil {
 			return store.Inserted{}, s.wrapIfFull(err)
 		}
-		holder, found, err := s.holder(ctx, hash)
-		if found || err != nil {
+		var err error
+		if former, err = s.holder(ctx, hash); err != nil || former.held && former.Blocks(j.Request.Payload()) {
 			s.keyLocks.unlock(hash)
 			if err != nil {
 				return store.Inserted{}, err
@@ -52,7 +55,7 @@ func (s *Store) add(ctx context.Context, j *job.Job, at start, d store.Durabilit
 			if got == store.Sync && !s.wal.syncMode { // the existing job may not be synced yet
 				err = s.Sync(ctx)
 			}
-			return store.Inserted{Holder: new(holder), Durability: got}, err // copied so that only a duplicate allocates
+			return store.Inserted{Holder: new(former.Holder), Durability: got}, err // copied so that only a duplicate allocates
 		}
 	}
 	entry := job.Entry{Lane: j.Lane(), ID: j.ID}
@@ -69,6 +72,9 @@ func (s *Store) add(ctx context.Context, j *job.Job, at start, d store.Durabilit
 	bulk.TicketOf(ctx).Leave(bulk.Store)
 	entry.Order, err = s.await(ctx, c)
 	s.reclaimer.inserted.Store(true)
+	if err == nil && !former.ID.IsZero() {
+		s.markRerun(ctx, former.ID, j.ID)
+	}
 	return store.Inserted{Entry: entry, Durability: got}, err
 }
 
@@ -161,22 +167,28 @@ func (s *Store) Find(ctx context.Context, key job.KeyHash) (store.Holder, error)
 	if err := s.keyLocks.waitUnlocked(ctx, key); err != nil {
 		return store.Holder{}, s.wrapIfFull(err)
 	}
-	holder, found, err := s.holder(ctx, key)
-	if err == nil && !found {
-		err = store.ErrNotFound
+	e, err := s.holder(ctx, key)
+	if err != nil || !e.held {
+		return store.Holder{}, cmp.Or(err, store.ErrNotFound)
 	}
-	return holder, err
+	return e.Holder, nil
 }
 
-// holder returns the unexpired job that has an idempotency key, and reports whether there is one.
-func (s *Store) holder(ctx context.Context, key job.KeyHash) (store.Holder, bool, error) {
+// keyEntry is the latest unexpired job of an idempotency key, or zero.
+type keyEntry struct {
+	store.Holder
+	held bool // false once the key is free
+}
+
+// holder reads the entry of an idempotency key.
+func (s *Store) holder(ctx context.Context, key job.KeyHash) (keyEntry, error) {
 	leave, err := s.beginRead(ctx)
 	if err != nil {
-		return store.Holder{}, false, err
+		return keyEntry{}, err
 	}
 	defer leave()
 	if !s.filter.mayContain(key) {
-		return store.Holder{}, false, nil
+		return keyEntry{}, nil
 	}
 	var buf [64]byte
 	var h store.Holder
@@ -187,20 +199,37 @@ func (s *Store) holder(ctx context.Context, key job.KeyHash) (store.Holder, bool
 		h.ID, h.Payload = job.ID(value[:len(h.ID)]), job.PayloadHash(value[len(h.ID):])
 		return nil
 	})
+	var x job.Snapshot
 	if err == nil {
-		_, _, err = s.readState(h.ID)
+		x.State, x.Webhook, err = s.readState(h.ID)
 	}
 	if err == nil {
 		err = s.get(appendID(buf[:0], kindJob, h.ID), func([]byte) error { return nil })
 	}
 	if errors.Is(err, store.ErrNotFound) {
-		return store.Holder{}, false, nil
+		return keyEntry{}, nil
 	}
 	if err == nil {
 		// After the store has failed, the job may be visible without having reached the disk.
 		err = s.volume.failure()
 	}
-	return h, err == nil, err
+	hold := x.KeyHold(time.Now().UnixMilli())
+	h.OnlyRepeats = hold == job.KeyHeldForRepeats
+	return keyEntry{Holder: h, held: hold != job.KeyFree}, err
+}
+
+// markRerun records that holder has taken the idempotency key of a job, if that makes it the job's redrive. It follows the
+// write of holder, because a mark without that job would hide a failure. As after a redrive, an error only loses the mark.
+func (s *Store) markRerun(ctx context.Context, id, holder job.ID) {
+	_, _ = s.transition(context.WithoutCancel(ctx), id, func(c *change) (func(job.Order), error) {
+		now, err := s.snapshot(id)
+		if err != nil || !keyclaim.Reruns(holder, id, now) {
+			return nil, cmp.Or(err, store.ErrStale)
+		}
+		now.State.RedrivenAs = holder
+		c.durable = s.wal.syncMode
+		return nil, s.restate(c, now)
+	})
 }
 
 // Get returns a snapshot of a job. It implements store.Jobs.

@@ -110,9 +110,9 @@ func (s *Store) CutResults(ctx context.Context, bytes int64) (total int, _ error
 		}
 		if cut > 0 {
 			s.volume.compactions.shortenPause(tablePause)
-			err = s.compactResults(ctx, payloadKinds, last[:])
+			err = s.compactJobs(ctx, payloadKinds, nil, last[:])
 		} else if !s.reclaimer.compacted.Swap(true) {
-			if err = s.compactResults(ctx, resultKinds, nil); err != nil {
+			if err = s.compactJobs(ctx, resultKinds, nil, nil); err != nil {
 				s.reclaimer.compacted.Store(false)
 			}
 		}
@@ -138,10 +138,10 @@ func (s *Store) cutDelivered(ctx context.Context, bytes int64) (cut int, last jo
 	return cut, last, err
 }
 
-// compactResults frees the space of deleted results, up to the job lastID unless that is nil. It may use the space that
+// compactJobs frees the space of deleted keys, from the job firstID to lastID. Either may be nil. It may use the space that
 // other compactions must leave free. It fails as soon as any compaction lacks space, because Pebble would retry an
 // automatic one forever before it starts this one.
-func (s *Store) compactResults(ctx context.Context, kinds string, lastID []byte) error {
+func (s *Store) compactJobs(ctx context.Context, kinds string, firstID, lastID []byte) error {
 	ctx, cancel := s.untilClosing(ctx)
 	defer cancel()
 	leave, err := s.beginRead(ctx)
@@ -154,7 +154,7 @@ func (s *Store) compactResults(ctx context.Context, kinds string, lastID []byte)
 	s.volume.makingRoom.Store(&abort)
 	defer s.volume.makingRoom.Store(nil)
 	for _, kind := range []byte(kinds) {
-		if err := s.db.Compact(ctx, []byte{kind}, prefixEnd(append([]byte{kind}, lastID...)), true); err != nil {
+		if err := s.db.Compact(ctx, append([]byte{kind}, firstID...), prefixEnd(append([]byte{kind}, lastID...)), true); err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 	}
@@ -162,14 +162,19 @@ func (s *Store) compactResults(ctx context.Context, kinds string, lastID []byte)
 }
 
 // ResultBytes implements store.ResultKeeper.
-func (s *Store) ResultBytes(ctx context.Context) (total int64, err error) {
+func (s *Store) ResultBytes(ctx context.Context) (int64, error) {
+	return s.diskBytes(ctx, resultKinds, nil, nil)
+}
+
+// diskBytes estimates the size of the tables that compactJobs would rewrite.
+func (s *Store) diskBytes(ctx context.Context, kinds string, firstID, lastID []byte) (total int64, err error) {
 	leave, err := s.beginRead(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer leave()
-	for _, kind := range []byte(resultKinds) {
-		size, err := s.db.EstimateDiskUsage([]byte{kind}, []byte{kind + 1})
+	for _, kind := range []byte(kinds) {
+		size, err := s.db.EstimateDiskUsage(append([]byte{kind}, firstID...), prefixEnd(append([]byte{kind}, lastID...)))
 		if err != nil {
 			return 0, err
 		}

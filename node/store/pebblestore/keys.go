@@ -11,26 +11,29 @@ import (
 // All data shares one keyspace. The first byte of a key gives its kind, and docs/internals/storage.md lists the kinds. Numbers in keys are
 // big-endian, so that keys sort numerically.
 const (
-	kindAttempt  byte = 'a' // id -> open attempt
-	kindDue      byte = 'd' // ms, store.DueKind, id -> tenant queue; the retry schedule
-	kindDelayed  byte = 'e' // ms, id -> nothing; the entry in the retry schedule is a delayed job
-	kindFlushed  byte = 'f' // id -> nothing; the job's ledger entry was flushed
-	kindLedger   byte = 'g' // sequence number -> ledger entry
-	kindJob      byte = 'j' // id -> job, as accepted
-	kindKey      byte = 'k' // idempotency key hash -> id, payload hash
-	kindQueue    byte = 'l' // queue kind, tenant, target, 0, sequence number -> id
-	kindMeta     byte = 'm' // name -> number
-	kindOrdered  byte = 'n' // hash of user and order key, job.Job.OrderSeq, id -> execute_after
-	kindOverride byte = 'o' // host -> override
-	kindPayload  byte = 'p' // id -> full response body of up to partBytes
-	kindKept     byte = 'R' // id -> nothing, or 1 once a webhook has delivered it; the payload is kept for readers
-	kindParts    byte = 'P' // id -> length of a larger one; id, offset -> one of its parts
-	kindState    byte = 's' // id -> state; absent until an attempt has ended
-	kindDeadline byte = 't' // ms, id -> nothing
-	kindUser     byte = 'u' // user hash, id -> nothing
-	kindPair     byte = 'V' // key of a store.Pair -> its value
-	kindWebhook  byte = 'w' // id -> pending webhook delivery; absent until its first attempt
-	kindExpiry   byte = 'x' // expiry ms, id -> final state of the webhook delivery
+	kindAttempt      byte = 'a' // id -> open attempt
+	kindDue          byte = 'd' // ms, store.DueKind, id -> tenant queue; the retry schedule
+	kindDelayed      byte = 'e' // ms, id -> nothing; the entry in the retry schedule is a delayed job
+	kindFlushed      byte = 'f' // id -> nothing; the job's ledger entry was flushed
+	kindLedger       byte = 'g' // sequence number -> ledger entry
+	kindJob          byte = 'j' // id -> job, as accepted
+	kindKey          byte = 'k' // idempotency key hash -> id, payload hash
+	kindQueue        byte = 'l' // queue kind, tenant, target, 0, sequence number -> id
+	kindMeta         byte = 'm' // name -> number
+	kindOrdered      byte = 'n' // hash of user and order key, job.Job.OrderSeq, id -> execute_after
+	kindOverride     byte = 'o' // host -> override
+	kindPayload      byte = 'p' // id -> full response body of up to partBytes
+	kindKept         byte = 'R' // id -> nothing, or 1 once a webhook has delivered it; the payload is kept for readers
+	kindParts        byte = 'P' // id -> length of a larger one; id, offset -> one of its parts
+	kindState        byte = 's' // id -> state; absent until an attempt has ended
+	kindDeadline     byte = 't' // ms, id -> nothing
+	kindUser         byte = 'u' // user hash, id -> nothing
+	kindPair         byte = 'V' // key of a store.Pair -> its value
+	kindDigest       byte = 'y' // id -> listing.Digest of an ended job
+	kindUnsuccessful byte = 'Y' // id -> the same, only if the job is unsuccessful
+	kindNone         byte = 'N' // no key has this kind
+	kindWebhook      byte = 'w' // id -> pending webhook delivery; absent until its first attempt
+	kindExpiry       byte = 'x' // expiry ms, id -> final state of the webhook delivery
 )
 
 const (
@@ -47,6 +50,9 @@ const (
 	metaVersion        = "version"
 	metaSequence       = "orders"
 	metaLedgerBatchEnd = "cut"
+	// metaIndexed is 1 once every ended job has a digest. See loadIndexed for metaSequenceCopy.
+	metaIndexed      = "indexed"
+	metaSequenceCopy = "indexed-orders"
 )
 
 func appendID(b []byte, kind byte, id job.ID) []byte { return append(append(b, kind), id[:]...) }

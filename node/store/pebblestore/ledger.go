@@ -141,7 +141,7 @@ func (s *Store) ClearFlushed(ctx context.Context) (removed int, err error) {
 	defer s.multiLockMu.Unlock()
 	from := []byte{kindFlushed} // each chunk starts after the previous one
 	for {
-		ids, err := s.flushedIDs(ctx, from, expireChunk)
+		ids, err := s.idsFrom(ctx, from, expireChunk)
 		if err == nil && len(ids) == 0 && removed > 0 && s.wal.syncMode {
 			err = s.Sync(ctx)
 		}
@@ -157,14 +157,14 @@ func (s *Store) ClearFlushed(ctx context.Context) (removed int, err error) {
 	}
 }
 
-// flushedIDs returns up to limit IDs of flushed jobs, starting at the key from.
-func (s *Store) flushedIDs(ctx context.Context, from []byte, limit int) (ids []job.ID, err error) {
+// idsFrom returns up to limit IDs from the keys of one kind, starting at the key from.
+func (s *Store) idsFrom(ctx context.Context, from []byte, limit int) (ids []job.ID, err error) {
 	leave, err := s.beginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
-	it, err := s.iterate([]byte{kindFlushed})
+	it, err := s.iterate(from[:1])
 	if err != nil {
 		return nil, err
 	}

@@ -2,13 +2,13 @@ package pebblestore
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"iter"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/listing"
@@ -19,8 +19,10 @@ const (
 	maxListScan = 1000
 	// maxListBytes is how many body bytes one List call reads before it ends the page. The page can exceed it by at most one job.
 	maxListBytes = 4 << 20
-	// maxSkippedBytes is how many bytes of keys and states one List call reads to skip jobs by their status.
-	maxSkippedBytes = 16 << 20
+	// maxSkippedBytes is how many bytes of keys and values one List call passes to skip jobs by their digests.
+	maxSkippedBytes = 64 << 20
+	// maxSortedBacklog is the largest backlog that a List call sorts. It finds a larger one among all jobs.
+	maxSortedBacklog = 8192
 )
 
 // List returns a page of jobs, newest first. It implements store.Jobs.
@@ -30,67 +32,139 @@ func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err e
 		return store.Page{}, err
 	}
 	defer leave()
-	unwritten := s.attempts.unwritten(q.UserID) // first, so that the iterator has each job that is written meanwhile
-	if before := q.UpperBound(); !before.IsZero() {
-		unwritten = slices.DeleteFunc(unwritten, func(id job.ID) bool { return compareIDs(id, before) >= 0 })
-	}
-	it, err := s.listIterator(q)
+	c, err := s.candidatesOf(ctx, q)
+	defer func() { err = errors.Join(err, c.close()) }()
 	if err != nil {
 		return store.Page{}, err
 	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	states, err := s.iterate([]byte{kindState})
-	if err != nil {
-		return store.Page{}, err
-	}
-	defer func() { err = errors.Join(err, states.Close()) }()
-	if listing.OnlyEnded(q) {
-		states.Last()
-	}
-	looked, bytes, skipped, last := 0, 0, 0, job.ID{}
-	for id := range s.newestFirst(it, unwritten) {
-		full := len(page.Jobs) >= q.Limit || looked >= q.Limit+maxListScan || bytes >= maxListBytes || skipped >= maxSkippedBytes
-		if looked+skipped > 0 && (full || ctx.Err() != nil) {
+	looked, bytes, last := 0, 0, job.ID{}
+	for id := range s.newestFirst(c.index, c.others) {
+		full := len(page.Jobs) >= q.Limit || looked >= q.Limit+maxListScan || bytes >= maxListBytes || c.skipped >= maxSkippedBytes
+		if looked+c.skipped > 0 && (full || ctx.Err() != nil) {
 			page.Next = last
 			return page, context.Cause(ctx)
 		}
-		if skip, size := s.skipByStatus(states, q, id); skip {
-			skipped, last = skipped+idLen+size, id
+		if last = id; c.skips(&q, id) {
 			continue
 		}
 		snapshot, err := s.snapshot(id)
 		if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrCorrupt) {
 			return store.Page{}, err
 		}
-		looked, last = looked+1, id
-		if err == nil {
+		if looked++; err == nil {
 			bytes += bodyBytes(snapshot) + listing.TextBytes(snapshot.Job)
 			if q.Matches(snapshot) {
 				page.Jobs = append(page.Jobs, snapshot)
 			}
 		}
 	}
-	return page, it.Error()
+	return page, c.index.Error()
 }
 
-// skipByStatus reports whether a job's status excludes it from a query for ended jobs, and returns the size of its state record.
-// It moves states backward to that record, so the IDs of successive calls must descend.
-func (s *Store) skipByStatus(states *pebble.Iterator, q store.Query, id job.ID) (skip bool, size int) {
-	if !listing.OnlyEnded(q) {
-		return false, 0
+// candidates are the jobs that may match a query: those of index, whose keys end in job IDs, and others.
+type candidates struct {
+	index  *pebble.Iterator
+	others []job.ID // in ascending order
+	// digests is nil if no job can be skipped. It is index itself if that has the digests.
+	digests *pebble.Iterator
+	skipped int // in bytes
+}
+
+// candidatesOf chooses the smallest index that has all matches of a query. The caller must close it, even after an error.
+func (s *Store) candidatesOf(ctx context.Context, q store.Query) (c candidates, err error) {
+	c.others = s.attempts.unwritten(q.UserID) // first, so that the iterator has each job that is written meanwhile
+	useDigests := listing.Filters(q) && chans.Poll(s.indexed)
+	prefix := []byte{kindJob}
+	switch {
+	case q.UserID != "":
+		prefix = appendUser(nil, q.UserID, job.ID{})[:1+userLen]
+	case useDigests:
+		if prefix[0], err = s.indexFor(ctx, q, &c); err != nil {
+			return c, err
+		}
 	}
-	key := appendID(make([]byte, 0, 2+idLen), kindState, id)
-	above := func() bool { return states.Valid() && slices.Compare(states.Key(), key) > 0 }
-	if above() && states.Prev() && above() { // one step is usually enough, and cheaper than a seek
-		states.SeekLT(append(key, 0))
+	upper := prefixEnd(prefix)
+	if before := q.UpperBound(); !before.IsZero() {
+		upper = slices.Concat(prefix, before[:])
+		c.others = slices.DeleteFunc(c.others, func(id job.ID) bool { return compareIDs(id, before) >= 0 })
 	}
-	if !states.Valid() || !slices.Equal(states.Key(), key) {
-		return true, 0
+	c.index, err = s.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: upper})
+	switch {
+	case err != nil || !useDigests:
+	case prefix[0] == kindDigest || prefix[0] == kindUnsuccessful:
+		c.digests = c.index
+	default:
+		if c.digests, err = s.iterate([]byte{kindDigest}); err == nil {
+			c.digests.Last()
+		}
 	}
-	var state stateSummary
-	_, err := s.codec.decode(states.Value(), &state) // snapshot reports a corrupt record
-	matches := state.Status.Ended() && (q.Status == "" || q.Status == state.Status)
-	return err == nil && !matches, len(states.Value())
+	return c, err
+}
+
+// indexFor returns the kind of key that has the matches of a filter for all users, after adding the backlog to c.others.
+func (s *Store) indexFor(ctx context.Context, q store.Query, c *candidates) (byte, error) {
+	kind := kindDigest
+	if listing.OnlyUnsuccessful(q) {
+		kind = kindUnsuccessful
+	}
+	if listing.OnlyEnded(q) && !listing.OnlyBacklog(q) {
+		return kind, nil
+	}
+	backlog := c.others
+	for id, err := range scan(ctx, s, s.jobOfKey, []byte{kindQueue}, []byte{kindDue}, []byte{kindAttempt}, []byte{kindOffer}) {
+		switch {
+		case err != nil:
+			return 0, err
+		case len(backlog) >= maxSortedBacklog && listing.OnlyEnded(q):
+			return kind, nil
+		case len(backlog) >= maxSortedBacklog:
+			return kindJob, nil
+		case !id.IsZero():
+			backlog = append(backlog, id)
+		}
+	}
+	slices.SortFunc(backlog, compareIDs)
+	if c.others = slices.Compact(backlog); listing.OnlyBacklog(q) {
+		return kindNone, nil
+	}
+	return kind, nil
+}
+
+// skips reports whether a job's digest, or its lack of one, excludes it from a query. The IDs of successive calls must descend.
+func (c *candidates) skips(q *store.Query, id job.ID) bool {
+	it := c.digests
+	if it == nil {
+		return false
+	}
+	above := func() bool { return it.Valid() && wellFormed(it.Key()) && compareIDs(keyID(it.Key()), id) > 0 }
+	if it != c.index && above() && it.Prev() && above() { // one step is usually enough, and cheaper than a seek
+		it.SeekLT(append(appendID(make([]byte, 0, 2+idLen), kindDigest, id), 0))
+	}
+	skip, size := listing.OnlyEnded(*q), idLen
+	if it.Valid() && !wellFormed(it.Key()) {
+		return false
+	}
+	if it.Valid() && keyID(it.Key()) == id {
+		d := listing.Digest(it.Value())
+		skip, size = d.Valid() && !d.MayMatch(q), size+len(d)
+	}
+	if skip && it != c.index && c.index.Valid() {
+		size += len(c.index.Value())
+	}
+	if skip {
+		c.skipped += size
+	}
+	return skip
+}
+
+func (c *candidates) close() (err error) {
+	if c.digests != nil && c.digests != c.index {
+		err = c.digests.Close()
+	}
+	if c.index != nil {
+		err = errors.Join(err, c.index.Close())
+	}
+	return err
 }
 
 // newestFirst merges the job IDs of an iterator with others, which are in ascending order. It yields each ID once.
@@ -123,21 +197,4 @@ func bodyBytes(x job.Snapshot) int {
 		n += len(x.State.Result.Body)
 	}
 	return n
-}
-
-// listIterator returns an iterator over the candidate jobs of a query. Each key ends in a job ID.
-func (s *Store) listIterator(q store.Query) (*pebble.Iterator, error) {
-	prefix := []byte{kindJob}
-	if listing.OnlyEnded(q) { // every ended job has a state record, and most queued jobs have none
-		prefix = []byte{kindState}
-	}
-	if q.UserID != "" {
-		hash := sha256.Sum256([]byte(q.UserID))
-		prefix = append([]byte{kindUser}, hash[:16]...)
-	}
-	upper := prefixEnd(prefix)
-	if before := q.UpperBound(); !before.IsZero() {
-		upper = append(prefix[:len(prefix):len(prefix)], before[:]...)
-	}
-	return s.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: upper})
 }

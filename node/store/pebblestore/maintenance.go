@@ -23,7 +23,7 @@ func (s *Store) Left(ctx context.Context) iter.Seq2[job.ID, error] {
 	}
 }
 
-// jobOfKey returns the job that a queue, retry or attempt key belongs to. It returns zero for the attempt of a job that also has a
+// jobOfKey returns the job that a queue, retry, offer or attempt key belongs to. It returns zero for the attempt of a job that also has a
 // queue entry, so that Left yields each job once.
 func (s *Store) jobOfKey(key, value []byte) (job.ID, error) {
 	switch {
@@ -38,7 +38,7 @@ func (s *Store) jobOfKey(key, value []byte) (job.ID, error) {
 		return keyID(key), nil
 	case key[0] == kindQueue && len(value) == idLen:
 		return job.ID(value), nil
-	case key[0] == kindDue && wellFormed(key):
+	case (key[0] == kindDue || key[0] == kindOffer) && wellFormed(key):
 		return keyID(key), nil
 	}
 	return job.ID{}, s.corrupt.report(key, errMalformed)

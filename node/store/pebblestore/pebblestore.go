@@ -54,6 +54,8 @@ type Options struct {
 	MaxOpenFiles int
 	// FailedTTL is the least time for which a job is kept after its webhook has failed or was rejected.
 	FailedTTL time.Duration
+	// History says how long such a job stays beyond that.
+	History job.History
 	// Ledger enables the ledger, which gets an entry for each job that ends. See store.Ledger.
 	Ledger     bool
 	Logger     *slog.Logger          // nil discards logs
@@ -104,6 +106,8 @@ type Store struct {
 	usage usage
 
 	failedTTL time.Duration
+	history   job.History
+	indexed   chan struct{} // closed once every ended job has a digest
 	// extended is set before the first extension of a job's expiry. Until then, readState need not check for one.
 	extended atomic.Bool
 }
@@ -122,7 +126,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		keyLocks: newKeyedMutex[job.KeyHash](closing), jobLocks: newKeyedMutex[job.ID](closing),
 		attempts: newAttempts(), offers: newOffers(), queuedJobs: new(entryCache), queuedWebhooks: new(entryCache),
 		reads: newReadGate(), corrupt: newCorruptRecords(o.Logger), ledger: ledger{enabled: o.Ledger},
-		reclaimer: newReclaimer(), failedTTL: o.FailedTTL,
+		reclaimer: newReclaimer(), failedTTL: o.FailedTTL, history: o.History, indexed: make(chan struct{}),
 	}
 	err = s.openVolume(ctx, o)
 	if err == nil {
@@ -204,7 +208,7 @@ func (s *Store) openDatabase(ctx context.Context, o Options) error {
 	}
 	err = errors.Join(s.checkVersion(), s.loadSequence())
 	if err == nil {
-		err = errors.Join(s.loadAttempts(), s.loadOffers(), s.loadTombstoneFlag())
+		err = errors.Join(s.loadAttempts(), s.loadOffers(), s.loadTombstoneFlag(), s.loadIndexed())
 	}
 	if !inTime() {
 		err = errors.Join(s.volume.failure(), context.Cause(ctx), err)
@@ -233,6 +237,9 @@ func (s *Store) start() {
 	chans.Notify(s.reclaimer.wake) // the previous process may have left garbage
 	s.readers.Go(s.reclaim)
 	s.readers.Go(s.purgeLoop)
+	if !chans.Poll(s.indexed) {
+		s.readers.Go(s.addDigests)
+	}
 	s.readers.Go(s.writeDeferredLoop)
 }
 

@@ -13,7 +13,7 @@ import (
 // contentKinds are the kinds of key whose values hold parts of a request or a response. The other kinds hold only IDs, hashes,
 // times and host names. Some of them are spread evenly over the jobs, so a purge would have to rewrite all their tables.
 const contentKinds = string(kindLedger) + string(kindJob) + string(kindPayload) + string(kindParts) +
-	string(kindState) + string(kindWebhook) + string(kindExpiry)
+	string(kindState) + string(kindWebhook) + string(kindExpiry) + string(kindDigest) + string(kindUnsuccessful)
 
 var errWritesBlocked = errors.New("the store's writes are blocked")
 

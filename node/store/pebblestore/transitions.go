@@ -1,12 +1,14 @@
 package pebblestore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/listing"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
@@ -157,7 +159,7 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 			c.removeOrdered(f.Job)
 			c.durable = s.wal.syncMode || f.Job.OrderSync
 		}
-		err := s.setFinalState(c, f, lane)
+		digest, err := s.setFinalState(c, f, lane)
 		if f.ReplaceJob || open.unwritten != nil {
 			err = errors.Join(err, s.setJob(c, f.Job, 0))
 		}
@@ -174,7 +176,7 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 			s.queuedJobs.remove(id)
 			if hasWebhook {
 				entry := job.Entry{Lane: lane, Order: order, ID: id}
-				s.queuedWebhooks.put(cachedEntry{entry: entry, expiresAt: expiresAt, payload: payload, kept: kept})
+				s.queuedWebhooks.put(cachedEntry{entry: entry, expiresAt: expiresAt, payload: payload, kept: kept, digest: digest})
 			}
 		}, err
 	})
@@ -188,8 +190,8 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 }
 
 // setFinalState writes the final state of a job and queues its webhook in lane. A job without a webhook enters the expiry index
-// instead, as other jobs do when their webhook delivery ends.
-func (s *Store) setFinalState(c *change, f store.Finish, lane job.Lane) error {
+// instead, as other jobs do when their webhook delivery ends. It returns the digest of a job with a webhook.
+func (s *Store) setFinalState(c *change, f store.Finish, lane job.Lane) (listing.Digest, error) {
 	var buf [64]byte
 	id, next := f.Job.ID, f.Next
 	next.Order, next.DueAt = 0, 0
@@ -197,9 +199,11 @@ func (s *Store) setFinalState(c *change, f store.Finish, lane job.Lane) error {
 		c.buf.Grow(len(next.Result.Body) + min(len(f.Payload), partBytes) + spareBytes)
 	}
 	if err := s.setRecord(c, appendID(buf[:0], kindState, id), &next, 0); err != nil {
-		return err
+		return nil, err
 	}
+	ended := job.Snapshot{Job: f.Job, State: next}
 	if f.Job.HasWebhook() {
+		ended.Webhook.State = job.WebhookPending
 		c.stampRecord()
 		c.enqueue(job.Deliveries, lane, id)
 	}
@@ -207,10 +211,12 @@ func (s *Store) setFinalState(c *change, f store.Finish, lane job.Lane) error {
 		c.setPayload(id, f.Payload)
 		c.indexKept(id, next.Result.KeptWhole(), job.WebhookNone)
 	}
-	if !f.Job.HasWebhook() {
-		return s.setRecord(c, appendTimed(buf[:0], kindExpiry, next.ExpiresAt, id), &job.Webhook{}, 0)
+	var space [listing.MaxDigestBytes]byte
+	digest := listing.AppendDigest(space[:0], ended)
+	if c.setDigest(id, digest); f.Job.HasWebhook() {
+		return append(listing.Digest(nil), digest...), nil
 	}
-	return nil
+	return nil, s.setRecord(c, appendTimed(buf[:0], kindExpiry, next.ExpiresAt, id), &job.Webhook{}, 0)
 }
 
 // dequeueJob deletes the deadline of an ending job, along with its open attempt, queue entry or scheduled retry.
@@ -252,9 +258,11 @@ func (s *Store) Record(ctx context.Context, id job.ID, next job.State) error {
 		if now.State.Phase() != next.Phase() || now.State.Tried != next.Tried || isOpen && open.Number != next.Tried {
 			return nil, store.ErrStale
 		}
-		seq := now.State.Order
-		if next.Phase().Ended() { // the state record then holds the delivery's sequence number
-			seq, err = s.getRecord(kindState, id, &now.State)
+		next = next.WithRetentionOf(now.State)
+		next.Order, next.DueAt = 0, now.State.DueAt
+		if next.Phase().Ended() {
+			next.RedrivenAs = cmp.Or(next.RedrivenAs, now.State.RedrivenAs)
+			return nil, s.restate(c, job.Snapshot{Job: now.Job, State: next, Webhook: now.Webhook})
 		}
 		closes := isOpen && next.Recorded(open.Number)
 		if closes {
@@ -263,12 +271,11 @@ func (s *Store) Record(ctx context.Context, id job.ID, next job.State) error {
 		if closes && open.Unqueued {
 			c.enqueueBegun(open)
 		}
-		next.Order, next.DueAt, next.ExpiresAt = 0, now.State.DueAt, now.State.ExpiresAt
 		return func(job.Order) {
 			if closes {
 				s.attempts.remove(id)
 			}
-		}, errors.Join(err, s.setRecord(c, appendID(nil, kindState, id), &next, seq))
+		}, s.setRecord(c, appendID(nil, kindState, id), &next, now.State.Order)
 	})
 	return err
 }

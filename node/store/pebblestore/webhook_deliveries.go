@@ -2,10 +2,13 @@ package pebblestore
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/keyclaim"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/listing"
 )
 
 // Postpone schedules a retry of a webhook delivery. It implements store.Transitions.
@@ -25,47 +28,34 @@ func (s *Store) Postpone(ctx context.Context, e job.Entry, next job.Webhook) err
 
 // Settle gives a webhook delivery its final state. It implements store.Transitions.
 func (s *Store) Settle(ctx context.Context, id job.ID, next job.Webhook) error {
-	_, err := s.transition(ctx, id, func(c *change) (func(job.Order), error) {
-		expiresAt, err := s.dequeueDelivery(c, id, next.State)
-		if err == nil && next.State.Owable() && s.failedTTL > 0 {
-			next.FailedAt = time.Now().UnixMilli()
-			expiresAt, err = s.extendExpiry(c, id, next.FailedAt+s.failedTTL.Milliseconds())
-		}
-		if err != nil {
+	_, err := s.transition(ctx, id, func(c *change) (_ func(job.Order), err error) {
+		next.Order, next.DueAt = 0, 0
+		at, known := s.queuedWebhooks.get(id)
+		if known && !next.State.Owable() {
+			s.settleCached(c, at, next.State)
+		} else if at.expiresAt, err = s.settleStored(c, id, &next); err != nil {
 			return nil, err
 		}
 		var buf [64]byte
-		next.Order, next.DueAt = 0, 0
 		return func(job.Order) { s.queuedWebhooks.remove(id) },
-			s.setRecord(c, appendTimed(buf[:0], kindExpiry, expiresAt, id), &next, 0)
+			s.setRecord(c, appendTimed(buf[:0], kindExpiry, at.expiresAt, id), &next, 0)
 	})
 	return err
 }
 
-// extendExpiry keeps an ended job at least until the given time, and returns its expiry. The job must not be in the expiry index.
-func (s *Store) extendExpiry(c *change, id job.ID, until int64) (int64, error) {
-	var state job.State
-	order, err := s.getRecord(kindState, id, &state)
-	if err != nil || state.ExpiresAt >= until {
-		return state.ExpiresAt, err
+// settleCached is settleStored for a delivery that has not failed. It needs no read.
+func (s *Store) settleCached(c *change, at cachedEntry, outcome job.WebhookState) {
+	id := at.entry.ID
+	c.dequeue(job.Deliveries, at.entry.Lane, at.entry.Order)
+	c.indexKept(id, at.kept, outcome)
+	if at.payload && !at.kept {
+		s.removePayload(c, id)
 	}
-	s.extended.Store(true)
-	state.ExpiresAt = until
-	return until, s.setRecord(c, appendID(nil, kindState, id), &state, order)
+	c.setDigest(id, at.digest.WithWebhook(outcome))
 }
 
-// dequeueDelivery removes a pending webhook delivery from its queue or the retry schedule. It also deletes a payload that
-// neither a reader nor a redelivery needs. It returns the job's expiry time.
-func (s *Store) dequeueDelivery(c *change, id job.ID, outcome job.WebhookState) (int64, error) {
-	var buf [64]byte
-	if at, known := s.queuedWebhooks.get(id); known {
-		c.dequeue(job.Deliveries, at.entry.Lane, at.entry.Order)
-		c.indexKept(id, at.kept, outcome)
-		if at.payload && !at.kept && !outcome.Owable() {
-			s.removePayload(c, id)
-		}
-		return at.expiresAt, nil
-	}
+// settleStored ends a pending delivery, and keeps the job longer if it has failed. It returns the job's expiry time.
+func (s *Store) settleStored(c *change, id job.ID, next *job.Webhook) (int64, error) {
 	now, err := s.snapshot(id)
 	if err != nil {
 		return 0, err
@@ -73,6 +63,22 @@ func (s *Store) dequeueDelivery(c *change, id job.ID, outcome job.WebhookState) 
 	if now.Webhook.Phase() != job.WebhookPending {
 		return 0, store.ErrStale
 	}
+	s.dequeueDelivery(c, now, next.State)
+	if now.Webhook = *next; !next.State.Owable() || s.failedTTL <= 0 {
+		c.setDigest(id, listing.AppendDigest(nil, now))
+		return now.State.ExpiresAt, nil
+	}
+	next.FailedAt = time.Now().UnixMilli()
+	s.extended.Store(true)
+	now.State = s.history.AfterFailedWebhook(now.Job, now.State, next.FailedAt, s.failedTTL)
+	return now.State.ExpiresAt, s.restate(c, now)
+}
+
+// dequeueDelivery removes a pending webhook delivery from its queue or the retry schedule. It also deletes a payload that
+// neither a reader nor a redelivery needs.
+func (s *Store) dequeueDelivery(c *change, now job.Snapshot, outcome job.WebhookState) {
+	var buf [64]byte
+	id := now.Job.ID
 	c.remove(appendID(buf[:0], kindWebhook, id))
 	switch result := now.State.Result; {
 	case result.KeptWhole():
@@ -88,7 +94,6 @@ func (s *Store) dequeueDelivery(c *change, id job.ID, outcome job.WebhookState) 
 	} else {
 		c.dequeue(job.Deliveries, now.Job.WebhookLane(), now.Webhook.Order)
 	}
-	return now.State.ExpiresAt, nil
 }
 
 // Owe queues a webhook redelivery. It implements store.Transitions.
@@ -109,7 +114,7 @@ func (s *Store) Owe(ctx context.Context, id job.ID) (job.Entry, error) {
 		err = s.setRecord(c, appendID(nil, kindWebhook, id), &next, 0)
 		c.stampRecord()
 		c.enqueue(job.Deliveries, lane, id)
-		return nil, err
+		return nil, errors.Join(err, s.restate(c, job.Snapshot{Job: now.Job, State: keyclaim.BeforeRedelivery(now), Webhook: next}))
 	})
 	if err != nil {
 		return job.Entry{}, err

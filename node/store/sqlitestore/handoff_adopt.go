@@ -6,6 +6,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/keyclaim"
 )
 
 // Judge is a dry run of Adopt. It implements store.HandOff.
@@ -66,31 +67,25 @@ func (db *database) claimKey(in job.Snapshot, owners map[job.KeyHash]job.Snapsho
 	hash := in.Job.Request.Key().Hash()
 	rival, taken := owners[hash]
 	if !taken {
-		holder, err := db.rival(in.Job)
+		r, err := db.rival(in.Job)
+		if errors.Is(err, store.ErrCorrupt) {
+			return store.Taken, false, nil
+		}
 		if err != nil {
 			return 0, false, err
 		}
-		if taken = holder != nil && holder.ID != in.Job.ID; taken {
-			r, err := db.loadEvenIfExpired(holder.ID)
-			if errors.Is(err, store.ErrCorrupt) {
-				return store.Taken, false, nil
-			}
-			if err != nil {
-				return 0, false, err
-			}
+		if taken = r != nil && r.job.ID != in.Job.ID; taken {
 			rival = r.snapshot()
 		}
 	}
-	switch {
-	case !taken || rival.GivesWayTo(in):
-		if owners != nil {
-			owners[hash] = in
-		}
-		return store.Adopted, true, nil
-	case in.GivesWayTo(rival):
-		return store.Adopted, false, nil
+	verdict, takes := store.Adopted, true
+	if taken {
+		verdict, takes = keyclaim.Decide(in, rival)
 	}
-	return store.Taken, false, nil
+	if takes && owners != nil {
+		owners[hash] = in
+	}
+	return verdict, takes, nil
 }
 
 // Adopt inserts jobs from another store. It implements store.HandOff.
@@ -125,7 +120,14 @@ func (db *database) createCopy(h store.Handed) (job.Entry, error) {
 	if err := db.setPayload(h.Job.ID, h.Payload); err != nil {
 		return job.Entry{}, err
 	}
-	return r.position().entry, db.create(r, ownsKey)
+	switch rival, _ := db.rival(h.Job); { // claimKey has handled the error
+	case rival == nil:
+	case ownsKey:
+		err = db.markRerun(rival, h.Job.ID)
+	default:
+		err = db.markRerun(r, rival.job.ID)
+	}
+	return r.position().entry, errors.Join(err, db.create(r, ownsKey))
 }
 
 // Import stores copies of finished jobs from another store's Finished, in one step that is on disk when it returns. It returns how

@@ -2,6 +2,7 @@ package sqlitestore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/keyclaim"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/listing"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
@@ -18,8 +20,8 @@ const (
 	maxListScan = 1000
 	// maxListBytes is how many body bytes one List call reads before it ends the page.
 	maxListBytes = 4 << 20
-	// maxListSkip is how many queued jobs one List call skips in a search for ended ones. Writes wait meanwhile.
-	maxListSkip = 10_000
+	// maxListSkip is how many digests one List call reads. Writes wait meanwhile.
+	maxListSkip = 20_000
 )
 
 // Insert adds a job at the tail of its tenant queue. It implements store.Jobs.
@@ -45,8 +47,13 @@ func (s *Store) insert(ctx context.Context, r record, d store.Durability) (store
 	}
 	got, err := write(ctx, s, false, func(db *database) (got store.Inserted, err error) {
 		got.Durability = durability
-		if got.Holder, err = db.rival(r.job); got.Holder != nil || err != nil {
+		former, err := db.rival(r.job)
+		if err != nil {
 			return got, err
+		}
+		if holder, held := former.holder(); held && holder.Blocks(r.job.Request.Payload()) {
+			got.Holder = &holder
+			return got, nil
 		}
 		if s.Full() {
 			return got, store.ErrFull
@@ -57,6 +64,9 @@ func (s *Store) insert(ctx context.Context, r record, d store.Durability) (store
 			}
 		}
 		got.Entry = job.Entry{Lane: r.job.Lane(), Order: r.State.Order, ID: r.job.ID}
+		if err := db.markRerun(former, r.job.ID); err != nil {
+			return got, err
+		}
 		return got, db.create(&r, r.job.RedriveOf.IsZero())
 	})
 	if err != nil {
@@ -71,37 +81,52 @@ func (s *Store) insert(ctx context.Context, r record, d store.Durability) (store
 	return got, nil
 }
 
-// rival returns the job that has j's idempotency key, or nil. A redrive takes no key and has no rival.
-func (db *database) rival(j *job.Job) (*store.Holder, error) {
+// rival returns the latest job with j's idempotency key, or nil. A redrive takes no key and has no rival.
+func (db *database) rival(j *job.Job) (*record, error) {
 	if !j.RedriveOf.IsZero() {
 		return nil, nil //nolint:nilnil // the key is not needed
 	}
-	holder, err := db.findKey(j.Request.Key())
+	r, err := db.findKey(j.Request.Key())
 	if errors.Is(err, store.ErrNotFound) {
-		return nil, nil //nolint:nilnil // the key is free
+		return nil, nil //nolint:nilnil // no job has the key
 	}
-	return &holder, err
+	return r, err
+}
+
+// holder reports whether a job still holds its idempotency key. r may be nil.
+func (r *record) holder() (_ store.Holder, held bool) {
+	if r == nil {
+		return store.Holder{}, false
+	}
+	hold := r.snapshot().KeyHold(time.Now().UnixMilli())
+	return store.Holder{ID: r.job.ID, Payload: r.payload, OnlyRepeats: hold == job.KeyHeldForRepeats}, hold != job.KeyFree
+}
+
+// markRerun records that holder has taken the idempotency key of a job, if that makes it the job's redrive. r may be nil.
+func (db *database) markRerun(r *record, holder job.ID) error {
+	if r == nil || !keyclaim.Reruns(holder, r.job.ID, r.snapshot()) {
+		return nil
+	}
+	r.State.RedrivenAs = holder
+	return db.save(r)
 }
 
 // Find returns the job that has an idempotency key. It implements store.Jobs.
 func (s *Store) Find(ctx context.Context, key job.KeyHash) (store.Holder, error) {
-	return s.find(ctx, func(db *database) (store.Holder, error) {
-		holder, _, err := db.findHash(key)
-		return holder, err
-	})
+	return s.find(ctx, func(db *database) (*record, error) { return db.findHash(key) })
 }
 
 // FindKey is like Find, but also finds a migrated job, of whose key only the hash is known. It implements store.KeyFinder.
 func (s *Store) FindKey(ctx context.Context, key job.Key) (store.Holder, error) {
-	return s.find(ctx, func(db *database) (store.Holder, error) { return db.findKey(key) })
+	return s.find(ctx, func(db *database) (*record, error) { return db.findKey(key) })
 }
 
 // find returns a holder once the holder is as durable as a new job, because the caller acknowledges it to a client.
-func (s *Store) find(ctx context.Context, lookup func(*database) (store.Holder, error)) (store.Holder, error) {
-	holder, err := read(ctx, s, lookup)
-	switch {
-	case err != nil:
-		return store.Holder{}, err
+func (s *Store) find(ctx context.Context, lookup func(*database) (*record, error)) (store.Holder, error) {
+	r, err := read(ctx, s, lookup)
+	switch holder, held := r.holder(); {
+	case err != nil || !held:
+		return store.Holder{}, cmp.Or(err, store.ErrNotFound)
 	case s.syncMode():
 		return holder, s.Sync(ctx)
 	default:
@@ -109,23 +134,29 @@ func (s *Store) find(ctx context.Context, lookup func(*database) (store.Holder, 
 	}
 }
 
-func (db *database) findKey(key job.Key) (store.Holder, error) {
-	holder, _, err := db.findHash(key.Hash())
+func (db *database) findKey(key job.Key) (*record, error) {
+	r, err := db.findHash(key.Hash())
 	if key.Hashed || !errors.Is(err, store.ErrNotFound) {
-		return holder, err
+		return r, err
 	}
-	holder, userID, err := db.findHash(job.Key{Name: key.WireHash(), Hashed: true}.Hash())
-	if err == nil && key.Scope == job.ScopeUser && userID != key.UserID { // "a:b" with "c" has the wire hash of "a" with "b:c"
-		return store.Holder{}, store.ErrNotFound
+	r, err = db.findHash(job.Key{Name: key.WireHash(), Hashed: true}.Hash())
+	if err == nil && key.Scope == job.ScopeUser && r.job.Request.UserID != key.UserID { // "a:b" with "c" has the wire hash of "a" with "b:c"
+		return nil, store.ErrNotFound
 	}
-	return holder, err
+	return r, err
 }
 
-func (db *database) findHash(key job.KeyHash) (h store.Holder, userID string, err error) {
-	err = db.get([]any{fixedBlob(h.ID[:]), fixedBlob(h.Payload[:]), &userID}, `
-		SELECT id, payload_hash, user_id FROM jobs JOIN states USING (id)
-		WHERE key_hash = ? AND (expires_at IS NULL OR expires_at > ?)`, key[:], time.Now().UnixMilli())
-	return h, userID, err
+func (db *database) findHash(key job.KeyHash) (*record, error) {
+	var h store.Holder
+	err := db.get([]any{fixedBlob(h.ID[:]), fixedBlob(h.Payload[:])}, `SELECT id, payload_hash FROM jobs WHERE key_hash = ?`, key[:])
+	if err != nil {
+		return nil, err
+	}
+	r, err := db.load(h.ID)
+	if err == nil {
+		r.payload = h.Payload
+	}
+	return r, err
 }
 
 // Get returns a snapshot of a job. It implements store.Jobs.
@@ -155,7 +186,7 @@ func (s *Store) Payload(ctx context.Context, id job.ID) ([]byte, error) {
 // List returns a page of jobs in descending order of their IDs. It implements store.Jobs.
 func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err error) {
 	scan := q.Limit + maxListScan
-	found, err := read(ctx, s, func(db *database) (candidates, error) { return db.listCandidates(q, scan+1) })
+	found, err := read(ctx, s, func(db *database) (candidates, error) { return db.listCandidates(q) })
 	if err != nil {
 		return store.Page{}, err
 	}
@@ -187,27 +218,38 @@ func (s *Store) List(ctx context.Context, q store.Query) (page store.Page, err e
 // candidates are the jobs that may match a query, newest first.
 type candidates struct {
 	ids  []job.ID
-	next job.ID // where maxListSkip has ended the search, or zero
+	next job.ID // where the search has ended early, or zero
 }
 
-func (db *database) listCandidates(q store.Query, limit int) (c candidates, err error) {
+func (db *database) listCandidates(q store.Query) (c candidates, err error) {
 	bound := q.UpperBound()
 	before := bound[:]
 	if bound.IsZero() {
 		before = bytes.Repeat([]byte{0xff}, len(q.Before)+1) // sorts after every ID
 	}
-	from, args := `FROM jobs WHERE id < ?`, []any{before}
-	if q.UserID != "" {
-		from, args = from+` AND user_id = ?`, append(args, q.UserID)
+	from, args := `states INDEXED BY states_digests WHERE id < ?`, []any{before}
+	switch {
+	case q.UserID != "":
+		from, args = `jobs CROSS JOIN states INDEXED BY states_digests USING (id) WHERE id < ? AND user_id = ?`, append(args, q.UserID)
+	case listing.OnlyBacklog(q):
+		from = `(SELECT id, NULL AS digest FROM states INDEXED BY states_unfinished WHERE line IS NOT NULL UNION ALL
+			SELECT id, NULL FROM states INDEXED BY states_offered WHERE peer IS NOT NULL) WHERE id < ?`
 	}
-	if listing.OnlyEnded(q) {
-		err = db.get([]any{fixedBlob(c.next[:])}, `SELECT id `+from+` ORDER BY id DESC LIMIT 1 OFFSET ?`, append(args, maxListSkip)...)
-		if err != nil && !errors.Is(err, store.ErrNotFound) {
-			return c, err
+	for read, chunk := 0, q.Limit+1; read < maxListSkip; chunk = maxListScan {
+		rows, err := selectAll(db, digestColumns, `SELECT id, digest FROM `+from+` ORDER BY id DESC LIMIT ?`, append(args, chunk)...)
+		for _, row := range rows {
+			if row.mayMatch(&q) {
+				c.ids = append(c.ids, row.id)
+			}
 		}
-		from += ` AND id >= ? AND (SELECT line FROM states WHERE states.id = jobs.id) IS NOT ?`
-		args = append(args, c.next[:], int64(job.Calls))
+		if err != nil || len(rows) < chunk {
+			return candidates{ids: c.ids}, err
+		}
+		read += chunk
+		c.next = rows[chunk-1].id
+		if args[0] = c.next[:]; len(c.ids) > q.Limit {
+			break
+		}
 	}
-	c.ids, err = selectAll(db, idColumn, `SELECT id `+from+` ORDER BY id DESC LIMIT ?`, append(args, limit)...)
-	return c, err
+	return c, nil
 }

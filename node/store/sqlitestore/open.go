@@ -170,6 +170,7 @@ func (db *database) initialize(ctx context.Context, o Options) error {
 	private.Restrict(vfs.Default, o.Logger, o.Path, wal, strings.TrimSuffix(wal, "-wal")+"-shm")
 	switch found {
 	case contentsCurrent:
+		_, err = db.transact(db.addDigestColumn)
 	case contentsEmpty:
 		_, err = db.transact(db.createSchema)
 	case contentsLegacy:
@@ -185,7 +186,11 @@ func (db *database) initialize(ctx context.Context, o Options) error {
 }
 
 func (db *database) createSchema() error {
-	return db.exec(fmt.Sprintf(`%s PRAGMA application_id = %d; PRAGMA user_version = %d`, schema, applicationID, schemaVersion))
+	err := db.exec(fmt.Sprintf(`%s PRAGMA application_id = %d; PRAGMA user_version = %d`, schema, applicationID, schemaVersion))
+	if err != nil {
+		return err
+	}
+	return db.addDigestColumn()
 }
 
 // explainOpenError adds the likely cause and a remedy to an error from opening the file.

@@ -15,8 +15,9 @@ import (
 
 // record is a job as the tables jobs and states hold it. The exported fields are the CBOR in states.record.
 type record struct {
-	job  *job.Job
-	peer string // the peer that the job is offered to, or empty
+	job     *job.Job
+	peer    string          // the peer that the job is offered to, or empty
+	payload job.PayloadHash // set only by findHash
 
 	State   job.State   `cbor:"1,keyasint"`
 	Webhook job.Webhook `cbor:"2,keyasint,omitzero"`
@@ -133,8 +134,8 @@ func (db *database) loadEvenIfExpired(id job.ID) (*record, error) {
 	return r, nil
 }
 
-// create stores a job in place of any job with the same ID. If ownsKey is set, the job takes its idempotency key from an expired
-// job that still has it.
+// create stores a job in place of any job with the same ID. If ownsKey is set, the job takes its idempotency key from any
+// other job that still has it.
 func (db *database) create(r *record, ownsKey bool) error {
 	j := r.job
 	encoded, err := cbor.Marshal(j)
@@ -174,14 +175,14 @@ func (db *database) save(r *record) error {
 		run = r.Open.Run
 	}
 	return db.change(`
-		INSERT INTO states (id, line, target, tenant, sequence, due_at, tried, deadline, expires_at, attempt_run, peer, record)
-		VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12)
+		INSERT INTO states (id, line, target, tenant, sequence, due_at, tried, deadline, expires_at, attempt_run, peer, record, digest)
+		VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13)
 		ON CONFLICT (id) DO UPDATE SET line = ?2, target = ?3, tenant = ?4, sequence = ?5, due_at = ?6, tried = ?7, deadline = ?8,
-			expires_at = ?9, attempt_run = ?10, peer = ?11, record = ?12`,
+			expires_at = ?9, attempt_run = ?10, peer = ?11, record = ?12, digest = ?13`,
 		r.job.ID[:], nullIfZero(int64(p.line)), p.entry.Lane.Target, p.entry.Lane.Tenant[:],
 		nullIfZero(int64(p.entry.Order)), nullIfZero(p.dueAt), r.State.Tried,
 		nullUnless(p.line == job.Calls && r.Open == nil, r.job.Deadline), nullUnless(r.finished(), r.State.ExpiresAt),
-		nullIfZero(run), nullIfZero(r.peer), encoded)
+		nullIfZero(run), nullIfZero(r.peer), encoded, digestOf(r))
 }
 
 func nullUnless[T any](valid bool, v T) sql.Null[T] { return sql.Null[T]{V: v, Valid: valid} }

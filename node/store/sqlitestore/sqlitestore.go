@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/internal/purge"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/stopwatch"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/storemetrics"
@@ -37,6 +38,8 @@ type Options struct {
 	CacheBytes int64
 	// FailedTTL is the least time for which a job is kept after its webhook has failed or was rejected.
 	FailedTTL time.Duration
+	// History says how long such a job stays beyond that.
+	History job.History
 	// Ledger enables the ledger, which gets an entry for each job that ends. See store.Ledger.
 	Ledger     bool
 	Logger     *slog.Logger          // nil discards logs

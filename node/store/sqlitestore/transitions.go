@@ -1,12 +1,14 @@
 package sqlitestore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/keyclaim"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/openattempt"
 )
 
@@ -126,8 +128,9 @@ func (s *Store) Record(ctx context.Context, id job.ID, next job.State) error {
 		if r.Open != nil && next.Recorded(r.Open.Number) {
 			r.Open = nil
 		}
-		next.Order, next.DueAt, next.ExpiresAt = r.State.Order, r.State.DueAt, r.State.ExpiresAt
-		r.State = next
+		next.Order, next.DueAt = r.State.Order, r.State.DueAt
+		next.RedrivenAs = cmp.Or(next.RedrivenAs, r.State.RedrivenAs)
+		r.State = next.WithRetentionOf(r.State)
 		return nil
 	})
 	return err
@@ -159,7 +162,7 @@ func (s *Store) Settle(ctx context.Context, id job.ID, next job.Webhook) error {
 		}
 		if ttl := s.options.FailedTTL; ttl > 0 && next.State.Owable() {
 			r.Webhook.FailedAt = time.Now().UnixMilli()
-			r.State.ExpiresAt = max(r.State.ExpiresAt, r.Webhook.FailedAt+ttl.Milliseconds())
+			r.State = s.options.History.AfterFailedWebhook(r.job, r.State, r.Webhook.FailedAt, ttl)
 		}
 		return nil
 	})
@@ -172,6 +175,7 @@ func (s *Store) Owe(ctx context.Context, id job.ID) (job.Entry, error) {
 		if !r.Webhook.State.Settled() {
 			return store.ErrStale
 		}
+		r.State = keyclaim.BeforeRedelivery(r.snapshot())
 		r.Webhook = job.Webhook{State: job.WebhookPending}
 		return db.enqueue(r)
 	})

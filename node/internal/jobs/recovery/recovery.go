@@ -35,6 +35,7 @@ type Config struct {
 type Policy struct {
 	// FailedTTL is how long the job is kept if that attempt was its last.
 	FailedTTL time.Duration
+	History   job.History
 	// Delivery may give the job other retries than the default.
 	Delivery delivery.Source
 }
@@ -90,6 +91,7 @@ func AfterCrash(s job.Snapshot, a job.Attempt, p Policy) job.State {
 		next, _ = next.Finish(s.Job.WithRetention(job.End{
 			Status: job.Failed, At: time.Now().UnixMilli(), Keep: p.FailedTTL.Milliseconds(), Reason: string(job.CrashedWorker),
 		}))
+		next = p.History.Extend(s.Job, next)
 	}
 	return next
 }

@@ -88,7 +88,7 @@ func (s *Service) copyResult(ctx context.Context, id job.ID, t twin) bool {
 			payload = nil
 		}
 	}
-	end := job.End{Status: state.Status, At: time.Now().UnixMilli(), Keep: state.ExpiresAt - state.EndedAt, Reason: state.Reason, Result: state.Result}
+	end := job.End{Status: state.Status, At: time.Now().UnixMilli(), Keep: state.MinExpiry() - state.EndedAt, Reason: state.Reason, Result: state.Result}
 	return s.Finish(ctx, id, end, payload) == nil && s.hasEnded(ctx, id)
 }
 
