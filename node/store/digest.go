@@ -26,9 +26,11 @@ type Digest struct {
 	// KeyUntil is when the job's idempotency key is free, unless its webhook is pending. It is 0 for a job without a key.
 	KeyUntil int64
 	Tenant   uint64 // job.Key.Tenant
+	Key      uint64 // job.KeyHash.Prefix
 	Bytes    int64  // the job's size before compression
 	Status   job.Status
 	Webhook  job.WebhookState
+	IsRecord bool // job.Job.IsRecord
 }
 
 // Hints are conditions that the caller of List checks itself. A store may use them to skip jobs. The zero value skips none.
