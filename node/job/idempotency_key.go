@@ -32,6 +32,9 @@ const hashedKeyTag = 0xff
 // KeyHash identifies a Key inside a node.
 type KeyHash [32]byte
 
+// Prefix returns the first eight bytes of the hash, for compact lists of keys.
+func (h KeyHash) Prefix() uint64 { return binary.BigEndian.Uint64(h[:]) }
+
 // Hash returns the hash that identifies the key within a node. It length-prefixes the user and the name, so two different keys
 // never hash the same input, as they can with WireHash.
 func (k Key) Hash() KeyHash {

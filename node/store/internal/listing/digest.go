@@ -21,10 +21,11 @@ const (
 	atStatus    = 2 // 2 bytes
 	atTimes     = 4 // 8 bytes each: EndedAt, MinExpiry, ExpiresAt and KeyUntil
 	atTenant    = 36
-	atBytes     = 44
-	atHashes    = 48 // 4 bytes each: the target, the receiver and the order key
-	atReasonLen = 60
-	atText      = 61
+	atKey       = 44
+	atBytes     = 52
+	atHashes    = 56 // 4 bytes each: the target, the receiver and the order key
+	atReasonLen = 68
+	atText      = 69
 
 	maxReason = 24
 	maxKey    = 64
@@ -33,6 +34,7 @@ const (
 
 	flagFailed   = 1
 	flagRedriven = 2
+	flagRecord   = 4
 
 	// jobOverhead is about what a store needs for a job besides its text and bodies.
 	jobOverhead = 600
@@ -55,11 +57,15 @@ func AppendDigest(b []byte, s job.Snapshot) Digest {
 	if !state.RedrivenAs.IsZero() {
 		flags |= flagRedriven
 	}
+	if s.Job.IsRecord() {
+		flags |= flagRecord
+	}
 	b = binary.BigEndian.AppendUint16(append(b, flags, 0), uint16(state.LatestStatus()))
 	for _, ms := range [...]int64{state.EndedAt, state.MinExpiry(), state.ExpiresAt, keyUntil(s)} {
 		b = binary.BigEndian.AppendUint64(b, uint64(ms))
 	}
 	b = binary.BigEndian.AppendUint64(b, request.Key().Tenant())
+	b = binary.BigEndian.AppendUint64(b, request.Key().Hash().Prefix())
 	b = binary.BigEndian.AppendUint32(b, uint32(min(storedBytes(s), math.MaxUint32)))
 	var receiver string
 	if s.Job.HasWebhook() {
@@ -119,7 +125,7 @@ func (d Digest) Decode(id job.ID) store.Digest {
 	return store.Digest{
 		ID: id, EndedAt: d.time(0), MinExpiry: d.time(1), ExpiresAt: d.time(2), KeyUntil: d.time(3),
 		Tenant: binary.BigEndian.Uint64(d[atTenant:]), Bytes: int64(binary.BigEndian.Uint32(d[atBytes:])),
-		Status: d.status(), Webhook: d.webhook(),
+		Status: d.status(), Webhook: d.webhook(), Key: binary.BigEndian.Uint64(d[atKey:]), IsRecord: d[atFlags]&flagRecord != 0,
 	}
 }
 
