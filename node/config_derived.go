@@ -165,9 +165,11 @@ func (c *Config) keyedResultBytes() int64 {
 	return math.MaxInt64
 }
 
+// defaultCompletedTTL is also the shortest minimum retention of a job with a history.
+const defaultCompletedTTL = 30 * time.Minute
+
 func (c *Config) hasCompletedTTL() bool {
-	const defaultSeconds = 1800
-	return c.completedTTLSet || c.CompletedTTLSeconds != defaultSeconds
+	return c.completedTTLSet || c.CompletedTTL() != defaultCompletedTTL
 }
 
 func (c *Config) hasFailedTTL() bool {

@@ -79,16 +79,13 @@ func (w *storageWiring) build(ctx context.Context) (err error) {
 		return err
 	}
 	w.store, w.superseded = w.local, context.Background()
-	if _, ok := w.local.(store.Indexer); ok {
-		w.history = w.cfg.history()
-	}
-	w.recovery = recovery.Policy{FailedTTL: w.cfg.FailedTTL(), History: w.history, Delivery: w.delivery}
 	w.pairs, _ = w.local.(store.KeyValues)
 	if err := w.addTokenRecord(ctx); err != nil {
 		return err
 	}
 	w.addBackup()
 	w.addGate()
+	w.recovery = recovery.Policy{FailedTTL: w.cfg.FailedTTL(), History: w.history, Delivery: w.delivery}
 	w.addBodyFiles()
 	if err := w.addReplication(); err != nil {
 		return err
@@ -116,10 +113,12 @@ func (w *storageWiring) addTokenRecord(ctx context.Context) error {
 
 // addGate adds the limits on memory and disk space, and the guard that keeps results within them.
 func (w *storageWiring) addGate() {
+	history := w.newHistory()
 	sampler := admit.NewSampler(admit.Sources{
-		Memory: func() int64 { return admit.NeededMemory() + w.usage().Memory },
-		Usage:  func() (int64, time.Duration) { u := w.usage(); return u.Bytes, u.DiskLag },
-		Space:  w.storeSpace,
+		History: history.Bytes,
+		Memory:  func() int64 { return admit.NeededMemory() + w.usage().Memory },
+		Usage:   func() (int64, time.Duration) { u := w.usage(); return u.Bytes, u.DiskLag },
+		Space:   w.storeSpace,
 	})
 	w.gate = admit.New(admit.Config{
 		Limits:     admit.Limits{Memory: w.memoryLimit(), DB: w.dbLimit(), SyncLag: w.cfg.MaxSyncLag()},
@@ -129,10 +128,28 @@ func (w *storageWiring) addGate() {
 	w.register(feature{Name: "resource limits", ReadyForJobs: w.ready, Run: w.gate.Run})
 	if keeper, ok := w.local.(store.ResultKeeper); ok {
 		w.resultRoom = resultroom.New(resultroom.Config{
-			Store: keeper, Gate: w.gate, Sampler: sampler, Space: w.storeSpace, Logger: w.deps.Logger,
+			Store: keeper, History: history, Gate: w.gate, Sampler: sampler, Space: w.storeSpace, Logger: w.deps.Logger,
 		})
 		w.register(feature{Name: "room for results", Run: w.resultRoom.Run})
 	}
+}
+
+// newHistory lets finished jobs stay beyond their minimum retention, unless the store cannot make room. It may return nil.
+func (w *storageWiring) newHistory() (history *retention.History) {
+	if s, ok := w.local.(interface {
+		store.Indexer
+		store.ResultKeeper
+	}); ok {
+		w.history = w.cfg.history()
+		history = &retention.History{
+			Store: s, MinAge: defaultCompletedTTL, MaxCompleted: retention.MaxCompleted, Logger: w.deps.Logger,
+		}
+	}
+	w.gauge("aquifer_history_jobs", "Finished jobs that are kept beyond their minimum retention.",
+		func() float64 { return float64(history.Jobs()) })
+	w.gauge("aquifer_history_bytes", "Estimated disk space of the finished jobs that are beyond their minimum retention.",
+		func() float64 { return float64(history.Bytes()) })
+	return history
 }
 
 // storeSpace is diskSpace plus the space that the store has freed without returning it to the volume.

@@ -178,7 +178,7 @@ type View struct {
 	MemoryMB          int64
 	MemoryReservedMB  int64
 	MemoryLimitMB     int64
-	DBBytes           int64
+	DBBytes           int64 // without Readings.History
 	DBMaxBytes        int64
 	MaxBodyBytes      int64
 	RetryAfterSeconds int64
@@ -192,7 +192,7 @@ func (g *Gate) View() View {
 		MemoryMB:          r.Memory / MB,
 		MemoryReservedMB:  r.Reserved / MB,
 		MemoryLimitMB:     g.config.Limits.Memory / MB,
-		DBBytes:           r.DB,
+		DBBytes:           r.DB - r.History,
 		DBMaxBytes:        g.config.Limits.dbLimit(r),
 		MaxBodyBytes:      g.config.MaxBodyBytes,
 		RetryAfterSeconds: int64((g.RetryAfter() + time.Second - 1) / time.Second),

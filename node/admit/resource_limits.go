@@ -46,6 +46,7 @@ type Readings struct {
 	Memory   int64 // bytes in use by the process
 	Reserved int64 // bytes of request bodies that are being read, on top of Memory
 	DB       int64 // size of the store in bytes
+	History  int64 // the part of DB that finished jobs take only while there is room
 	Admitted int64 // bytes of accepted jobs that DB may not include yet
 	// Free and Volume are the free and total bytes of the store's file system. Volume is 0 if they are unknown.
 	Free, Volume int64
@@ -61,7 +62,7 @@ func Decide(l Limits, r Readings) *fault.Error {
 	if held := r.Memory + r.Reserved; l.Memory > 0 && held > l.Memory {
 		return rejection("memory is over its limit", Memory, l.Memory/MB, (held+MB-1)/MB)
 	}
-	size := r.DB + r.Admitted
+	size := r.DB - r.History + r.Admitted
 	if limit := l.dbLimit(r); limit > 0 && size > limit {
 		return rejection("the store is over its limit", DBSize, limit, size)
 	}

@@ -15,6 +15,8 @@ type Sources struct {
 	// Usage returns the size of the store in bytes, and how long its oldest unsynced write has waited for fsync. The result may
 	// itself be up to SampleAge old.
 	Usage func() (bytes int64, syncLag time.Duration)
+	// History returns Readings.History. It may be nil.
+	History func() int64
 	// Space returns the free and total bytes of the store's file system. While it fails, the Sampler keeps the last good
 	// result.
 	Space func() (free, volume int64, err error)
@@ -96,6 +98,9 @@ func (s *Sampler) take(last *sample, now time.Time) *sample {
 	next.readings.Admitted = s.admitted.Swap(0)
 	next.readings.Memory = s.sources.Memory()
 	next.readings.DB, next.readings.SyncLag = s.sources.Usage()
+	if s.sources.History != nil {
+		next.readings.History = min(s.sources.History(), next.readings.DB)
+	}
 	free, volume, err := s.sources.Space()
 	switch {
 	case err == nil:

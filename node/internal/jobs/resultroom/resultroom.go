@@ -1,12 +1,14 @@
 // Package resultroom keeps results from filling the disk.
 //
 // Admission stops only new jobs, and the results of accepted ones can be far larger than their requests. When room runs
-// short, a Guard first cuts the results that webhooks have delivered. If that is not enough, it keeps jobs from starting,
-// which leaves the store the room to record deliveries.
+// short, a Guard first deletes the history, and then cuts the results that webhooks have delivered. If that is not enough,
+// it keeps jobs from starting, which leaves the store the room to record deliveries.
 package resultroom
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -16,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/admit"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/retention"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -38,6 +41,7 @@ func deliveryRoom(volume int64) int64 { return min(volume/16, 32*admit.MB) }
 // Config configures a Guard.
 type Config struct {
 	Store   store.ResultKeeper
+	History *retention.History // nil if no job stays beyond its minimum retention
 	Gate    *admit.Gate
 	Sampler *admit.Sampler
 	// Space returns the bytes that the store can still use, and the size of its volume.
@@ -155,22 +159,30 @@ func (g *Guard) MakeRoom() bool {
 // Run makes room until ctx ends, and returns nil.
 func (g *Guard) Run(ctx context.Context) error {
 	for {
+		poll := idlePoll
+		if g.History.Jobs() > 0 { // admission does not count it, and so asks for no room in time
+			poll = retryPause
+		}
 		select {
 		case <-g.wake:
-		case <-time.After(idlePoll):
+		case <-time.After(poll):
 		case <-ctx.Done():
 			return nil
 		}
 		began := time.Now()
-		cut, err := g.pass(ctx)
+		freed, err := g.trimHistory(ctx)
+		if !freed {
+			var cutErr error
+			freed, cutErr = g.cutResults(ctx)
+			err = errors.Join(err, cutErr)
+		}
 		if err != nil && ctx.Err() == nil {
 			g.Logger.Warn("making room for results failed", "error", err)
 		}
 		var pause time.Duration
-		if cut == 0 {
+		if !freed {
 			pause = min(max(retryPause, 4*time.Since(began)), idlePoll)
 		} else {
-			g.Logger.Info("the store is short of room; cut delivered results to 64 KiB", "results", cut)
 			ctxtime.Sleep(ctx, admit.SampleAge) // the store caches its size
 			g.Sampler.Expire()
 		}
@@ -183,9 +195,17 @@ func (g *Guard) Run(ctx context.Context) error {
 	}
 }
 
-// pass cuts delivered results if room is short, and returns their number. It cuts a tenth of the store more than it must,
-// so that the next jobs find room.
-func (g *Guard) pass(ctx context.Context) (int, error) {
+// trimHistory keeps the history well clear of both the store's limit and the space that jobs need to start. It reports
+// whether it has freed space.
+func (g *Guard) trimHistory(ctx context.Context) (bool, error) {
+	r := g.Sampler.Read(time.Now())
+	limit := cmp.Or(g.Gate.View().DBMaxBytes, r.DB+r.Free)
+	return g.History.Trim(ctx, limit, max(r.DB+r.Admitted-limit/10*9, startRoom(r)/4*5-r.Free))
+}
+
+// cutResults cuts delivered results if room is short, and reports whether there were any. It cuts a tenth of the
+// store more than it must, so that the next jobs find room.
+func (g *Guard) cutResults(ctx context.Context) (bool, error) {
 	r := g.Sampler.Read(time.Now())
 	lacking := g.lacking()
 	stopped := false
@@ -206,7 +226,11 @@ func (g *Guard) pass(ctx context.Context) (int, error) {
 		lacking = max(lacking, r.DB+r.Admitted-limit)
 	}
 	if lacking <= 0 {
-		return 0, nil
+		return false, nil
 	}
-	return g.Store.CutResults(ctx, lacking+r.DB/10)
+	cut, err := g.Store.CutResults(ctx, lacking+r.DB/10)
+	if cut > 0 {
+		g.Logger.Info("the store is short of room; cut delivered results to 64 KiB", "results", cut)
+	}
+	return cut > 0, err
 }

@@ -1,6 +1,4 @@
-// Package retention applies a lowered retention to the finished jobs of a full store.
-//
-// A job's expiry is stored when the job ends. Lowering the retention would therefore free no space until the old one has passed.
+// Package retention deletes finished jobs before they expire, if the store needs their room.
 package retention
 
 import (
@@ -29,7 +27,8 @@ type Store interface {
 	Finished(ctx context.Context) iter.Seq2[store.Handed, error]
 }
 
-// Sweeper deletes the jobs that have outlived the current retention while the store is full.
+// Sweeper deletes the jobs that have outlived the current retention while the store is full. A job's expiry is stored when the
+// job ends, so a lowered retention would otherwise free no space until the old one has passed.
 type Sweeper struct {
 	Store Store
 	Full  func() bool
