@@ -30,7 +30,10 @@ type Digest struct {
 	Bytes    int64  // the job's size before compression
 	Status   job.Status
 	Webhook  job.WebhookState
-	IsRecord bool // job.Job.IsRecord
+	IsRecord bool   // job.Job.IsRecord
+	Attached bool   // job.Request.Attached
+	Internal bool   // job.Job.InLedger is false, as for the jobs of a batch
+	Route    uint32 // a hash of job.Request.Route
 }
 
 // Hints are conditions that the caller of List checks itself. A store may use them to skip jobs. The zero value skips none.

@@ -24,8 +24,9 @@ const (
 	atKey       = 44
 	atBytes     = 52
 	atHashes    = 56 // 4 bytes each: the target, the receiver and the order key
-	atReasonLen = 68
-	atText      = 69
+	atRoute     = 68
+	atReasonLen = 72
+	atText      = 73
 
 	maxReason = 24
 	maxKey    = 64
@@ -35,6 +36,8 @@ const (
 	flagFailed   = 1
 	flagRedriven = 2
 	flagRecord   = 4
+	flagAttached = 8
+	flagInternal = 16
 
 	// jobOverhead is about what a store needs for a job besides its text and bodies.
 	jobOverhead = 600
@@ -60,6 +63,12 @@ func AppendDigest(b []byte, s job.Snapshot) Digest {
 	if s.Job.IsRecord() {
 		flags |= flagRecord
 	}
+	if request.Attached {
+		flags |= flagAttached
+	}
+	if !s.Job.InLedger(*state) {
+		flags |= flagInternal
+	}
 	b = binary.BigEndian.AppendUint16(append(b, flags, 0), uint16(state.LatestStatus()))
 	for _, ms := range [...]int64{state.EndedAt, state.MinExpiry(), state.ExpiresAt, keyUntil(s)} {
 		b = binary.BigEndian.AppendUint64(b, uint64(ms))
@@ -71,7 +80,7 @@ func AppendDigest(b []byte, s job.Snapshot) Digest {
 	if s.Job.HasWebhook() {
 		receiver = job.Lane{Target: job.TargetOf(request.WebhookURL)}.Host()
 	}
-	for _, text := range [...]string{job.Lane{Target: request.Target()}.Host(), receiver, request.OrderKey} {
+	for _, text := range [...]string{job.Lane{Target: request.Target()}.Host(), receiver, request.OrderKey, request.Route} {
 		b = binary.BigEndian.AppendUint32(b, hash(text))
 	}
 	reason := start(state.Reason, maxReason)
@@ -126,6 +135,7 @@ func (d Digest) Decode(id job.ID) store.Digest {
 		ID: id, EndedAt: d.time(0), MinExpiry: d.time(1), ExpiresAt: d.time(2), KeyUntil: d.time(3),
 		Tenant: binary.BigEndian.Uint64(d[atTenant:]), Bytes: int64(binary.BigEndian.Uint32(d[atBytes:])),
 		Status: d.status(), Webhook: d.webhook(), Key: binary.BigEndian.Uint64(d[atKey:]), IsRecord: d[atFlags]&flagRecord != 0,
+		Attached: d[atFlags]&flagAttached != 0, Internal: d[atFlags]&flagInternal != 0, Route: binary.BigEndian.Uint32(d[atRoute:]),
 	}
 }
 
