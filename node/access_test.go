@@ -86,7 +86,7 @@ var endpoints = []struct {
 	// A user token is confined to its user, which the test in user_token_test.go checks.
 	{clients, []string{
 		"POST /jobs", "POST /jobs/batch", "POST /proxy", "GET /jobs/{id}", "GET /jobs/{id}/response",
-		"GET /jobs/{id}/stream", "POST /jobs/{id}/cancel", "POST /jobs/{id}/redrive",
+		"GET /jobs/{id}/stream", "POST /jobs/{id}/cancel", "POST /jobs/{id}/redrive", "DELETE /jobs/{id}",
 		"POST /jobs/{id}/webhook/cancel", "POST /jobs/{id}/webhook/redrive", "GET /results", "GET /results/call",
 		"GET /cluster/owner", "GET /websocket", "/via/", "/v1/", "POST /mcp", "POST /{$}",
 	}},
@@ -95,7 +95,7 @@ var endpoints = []struct {
 		"GET /jobs", "POST /jobs/cancel", "POST /jobs/redrive", "POST /webhooks/redrive", "GET /routes",
 		"GET /usage", "GET /users", "GET /batches", "GET /batches/{id}", "GET /batches/{id}/results",
 		"POST /batches/{id}/cancel", "DELETE /batches/{id}", "GET /files", "DELETE /files/{id}",
-		"GET /websocket/sessions", "GET /websocket/transcript",
+		"GET /websocket/sessions", "GET /websocket/transcript", "DELETE /jobs",
 	}},
 	{applications, []string{
 		"GET /fleet", "GET /fleet/health", "GET /pools", "GET /regions", "GET /regions/{region}/drain", "GET /stats",
@@ -128,7 +128,7 @@ var endpoints = []struct {
 		"POST /internal/cluster/usage", "POST /internal/cluster/user-loads", "POST /internal/cluster/users",
 		"POST /internal/headers/jobs", "POST /internal/headers/jobs/ordered",
 		"POST /internal/headers/jobs/{id}/redrive", "POST /internal/headers/jobs/{id}/webhook/redrive",
-		"POST /internal/headers/proxy", "POST /internal/jobs/batch", "POST /internal/jobs/delayed",
+		"POST /internal/headers/proxy", "POST /internal/jobs/batch", "POST /internal/jobs/delayed", "POST /internal/jobs/delete",
 		"POST /internal/regions/check", "POST /internal/regions/key",
 		"POST /internal/regions/nodes/{node}/{path...}", "POST /internal/regions/order",
 		"POST /internal/regions/order/changes", "POST /internal/regions/pauses", "POST /internal/regions/status",

@@ -69,6 +69,7 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 		"POST /webhooks/redrive":    {"POST /webhooks/redrive?webhook=failed&user_id=bob", "", 403, otherUser},
 		"POST /jobs/redrive":        {"POST /jobs/redrive?user_id=bob", "", 403, otherUser},
 		"POST /jobs/cancel":         {"POST /jobs/cancel?user_id=bob", "", 403, otherUser},
+		"DELETE /jobs":              {"DELETE /jobs?user_id=bob", "", 403, otherUser},
 		"GET /results":              {"GET /results?user_id=bob&idempotent_key=k", "", 403, otherUser},
 		"GET /results/call":         {"GET /results/call", "", 403, otherUser},
 		"GET /users":                {"GET /users?user_id=bob", "", 403, otherUser},

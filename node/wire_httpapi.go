@@ -28,6 +28,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // apiParts holds the server of the API port and of the routes' ports.
@@ -70,6 +71,9 @@ func (w *apiWiring) build(context.Context) error {
 		ResultBodies: &resultbody.Source{
 			Store: w.storage.local, Files: w.storage.bodies, Memory: dispatch.NewRoom(w.memoryLimit()/payloadMemoryDivisor, nil),
 		},
+	}
+	if local, ok := w.storage.local.(store.Deleter); ok {
+		c.Delete = jobDeleter{local, w.storage, w.jobs}.delete
 	}
 	for _, f := range w.features {
 		if f.Configure != nil {

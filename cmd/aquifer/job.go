@@ -21,6 +21,7 @@ type jobCommand struct {
 	List    listCommand    `cmd:"" help:"List jobs, the newest first."`
 	Cancel  cancelCommand  `cmd:"" help:"Cancel an unfinished job, or all that match a filter."`
 	Redrive redriveCommand `cmd:"" help:"Run a finished job again, or all that match a filter."`
+	Delete  deleteCommand  `cmd:"" help:"Delete finished jobs, by id or by filter."`
 }
 
 // nonEmpty is a flag or argument that rejects the empty string. An empty value usually comes from an unset shell variable and must not

@@ -16,7 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// filterFlags select the jobs to list, cancel or redrive.
+// filterFlags select the jobs to list, cancel, redrive or delete.
 type filterFlags struct {
 	User           nonEmpty       `once:"" help:"Only jobs of this user." placeholder:"NAME"`
 	Status         nonEmpty       `once:"" help:"Only jobs in this status: queued, completed or failed." placeholder:"STATUS"`
@@ -47,6 +47,7 @@ func (f filterFlags) query() (client.Query, error) {
 		UserID: string(f.User), Status: job.Status(f.Status), Target: string(f.To), Webhook: job.WebhookState(f.Hook),
 		ResponseStatus: string(f.ResponseStatus), Reason: string(f.Reason), KeyPrefix: string(f.KeyPrefix), OrderKey: string(f.OrderKey),
 		Receiver: string(f.Receiver), Scope: scopeFlags(f.Scope).scope(client.ScopeRegion), LeftOut: new([]string),
+		Totals: new(client.Totals),
 	}
 	switch states := job.WebhookStates(); {
 	case q.Status != "" && q.Status != job.Queued && !q.Status.Ended():
@@ -70,6 +71,14 @@ func (f filterFlags) noteLeftOut(stderr io.Writer, q client.Query) {
 	}
 	if f.Scope == (filterScope{}) && len(*q.LeftOut) > 0 {
 		_, _ = fmt.Fprintf(stderr, "aquifer: left out %s; --fleet includes all regions\n", printable(strings.Join(*q.LeftOut, ", ")))
+	}
+}
+
+// noteOldest reports the age of the oldest job that a finished query has redriven or redelivered.
+func noteOldest(stderr io.Writer, q client.Query) {
+	if at := q.Totals.Oldest; !at.IsZero() {
+		age := max(time.Since(at), 0).Round(time.Second)
+		_, _ = fmt.Fprintf(stderr, "the oldest job was accepted %s ago, at %s\n", age, at.Format(time.DateTime))
 	}
 }
 
@@ -135,7 +144,7 @@ func (f nodeFlags) explainFilter(err error) error {
 		return fail(exitTryLater, "%s\nRun the command again later, or at that node with --server and --node.", printable(skipped.Error()))
 	}
 	if response, ok := errors.AsType[*client.Error](err); ok && response.Status == http.StatusMethodNotAllowed {
-		return fail(exitUsage, "the node at %s runs an older release, which cannot cancel jobs by filter", f.shown())
+		return fail(exitUsage, "the node at %s runs an older release, which lacks this command", f.shown())
 	}
 	if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), `cluster, got "fleet"`) {
 		return fail(exitUsage, "the node at %s runs an older release, which has no --fleet for jobs; use an upgraded node", f.shown())

@@ -210,7 +210,7 @@ func (*getCommand) examples() string {
   aquifer job get ID --body > answer.json
   aquifer job get ID --json | jq -r .result.decoded_body    the text of a compressed body
 
-A finished job is kept for the node's AQUIFER_COMPLETED_TTL_SECONDS or AQUIFER_FAILED_TTL_SECONDS.
-The exit code is 4 if the job has expired or never existed.
+By default, a completed job stays for up to 3 days, and a failed one for up to 14.
+The exit code is 4 if the job has expired, was deleted or never existed.
 `
 }

@@ -54,6 +54,7 @@ func (c *redriveCommand) redriveMatching(p *process, node *client.Client, change
 		return err
 	}
 	defer c.Filter.noteLeftOut(p.stderr, q)
+	defer noteOldest(p.stderr, q)
 	if q.Webhook.Owable() || q.Webhook == job.WebhookPending {
 		_, _ = fmt.Fprintln(p.stderr, "note: this runs jobs again; --webhook-only sends only their webhooks")
 	}
@@ -82,6 +83,7 @@ func (c *redriveCommand) redeliver(p *process, node *client.Client, headers map[
 		return fail(exitUsage, "--webhook-header with a filter needs --receiver HOST, so that no other receiver gets the header")
 	}
 	defer c.Filter.noteLeftOut(p.stderr, q)
+	defer noteOldest(p.stderr, q)
 	return c.explainWebhooks(printAll(p.stderr, "webhook", "queued", node.RedriveWebhooks(context.Background(), q, headers), show))
 }
 
@@ -112,5 +114,6 @@ func (*redriveCommand) examples() string {
 
 The ids of the new jobs are written to standard output. A filter skips jobs that were redriven before,
 so the command can be run again. Without --status or --response-status, it selects only failed jobs.
+Failed jobs stay for up to 14 days, so limit a filter with --since. aquifer job list previews it.
 `
 }

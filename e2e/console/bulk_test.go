@@ -60,7 +60,7 @@ func TestCancelABadBatchAndRedriveAnotherInTwoRegions(t *testing.T) {
 	p.see("20 jobs")
 	p.waitFor(`[...document.querySelectorAll("tbody tr")].every((row) =>
 		row.innerText.includes("report-" + row.querySelector("[data-label=Region]").innerText))`)
-	p.act("Redrive failed jobs", "This affects 20 jobs in all regions.")
+	p.act("Redrive failed jobs", "This affects 20 jobs in all regions.", "The oldest job was accepted")
 	p.confirm("20 jobs redriven in all regions.")
 	if all := ord[0].count(client.Query{}); all != 2100 {
 		t.Errorf("the fleet has %d jobs, want 2,080 and 20 new ones", all)

@@ -23,7 +23,7 @@ const cancelParallelism = 64
 //
 // With webhook=pending, it drops the pending webhooks of finished jobs instead.
 func (h *handler) cancelByFilter(w http.ResponseWriter, r *http.Request) int {
-	filter, err := h.cancelFilterOf(r)
+	filter, err := h.guardedFilterOf(r, prepareCancelParams)
 	if err != nil {
 		return h.fail(w, r, err)
 	}
@@ -80,8 +80,9 @@ func (h *handler) cancelAll(r *http.Request, jobs []selected, drops bool) []jobO
 	return outcomes
 }
 
-// cancelFilterOf reads the filter from the query string, and confines it to the user of a user token.
-func (h *handler) cancelFilterOf(r *http.Request) (jobFilter, error) {
+// guardedFilterOf reads the filter of a cancellation or a deletion from the query string, and confines it to the user
+// of a user token. prepare checks the client's parameters, and may add to them.
+func (h *handler) guardedFilterOf(r *http.Request, prepare func(url.Values) error) (jobFilter, error) {
 	if n, _ := io.ReadFull(r.Body, make([]byte, 1)); n > 0 {
 		return jobFilter{}, fault.New(fault.Invalid, "the filter must be in the query string, such as ?user_id=alice, and the body must be empty")
 	}
@@ -89,7 +90,7 @@ func (h *handler) cancelFilterOf(r *http.Request) (jobFilter, error) {
 	if err != nil {
 		return jobFilter{}, err
 	}
-	if err := checkCancelParams(params); err != nil {
+	if err := prepare(params); err != nil {
 		return jobFilter{}, err
 	}
 	// The token check does not set user_id, because the token's user would then pass for a filter that the client has chosen.
@@ -100,11 +101,6 @@ func (h *handler) cancelFilterOf(r *http.Request) (jobFilter, error) {
 		params.Set("user_id", user)
 	}
 	params.Del("all")
-	if dropsWebhooks(params) {
-		params.Set("receiver", cmp.Or(params.Get("receiver"), anyReceiver))
-	} else {
-		params.Set("status", string(job.Queued))
-	}
 	return h.filterOf(params, maxLimit, fanout.Region)
 }
 
@@ -112,26 +108,32 @@ func dropsWebhooks(params url.Values) bool {
 	return params.Get("webhook") == string(job.WebhookPending)
 }
 
-// checkCancelParams rejects a filter that selects nothing to cancel, or that selects everything without saying so.
-func checkCancelParams(params url.Values) error {
-	all, err := flagParam(params, "all")
+// prepareCancelParams rejects a filter that selects nothing to cancel, or that selects everything without saying so.
+// It restricts any other to unfinished work.
+func prepareCancelParams(params url.Values) error {
+	switch drops, status := dropsWebhooks(params), job.Status(params.Get("status")); {
+	case drops && status == job.Queued:
+		return fault.New(fault.Invalid, "status must be completed, failed or absent, because only finished jobs have webhooks, got %q", status)
+	case drops:
+		params.Set("receiver", cmp.Or(params.Get("receiver"), anyReceiver))
+		return checkNarrows(params, "a cancellation", "cancel every pending webhook", "reason")
+	case status != "" && status != job.Queued:
+		return fault.New(fault.Invalid, "status must be queued or absent, because only unfinished jobs can be cancelled, got %q", status)
+	}
+	params.Set("status", string(job.Queued))
+	return checkNarrows(params, "a cancellation", "cancel every unfinished job")
+}
+
+// checkNarrows rejects a filter that has neither all=true nor a parameter that narrows it. more adds to those parameters.
+func checkNarrows(params url.Values, request, effect string, more ...string) error {
 	narrowing := []string{"user_id", "target", "response_status", "key_prefix", "since", "until", "order_key", "receiver"}
+	narrowing = append(narrowing, more...)
 	narrows := func(name string) bool {
 		return params.Has(name) && (name != "receiver" || params.Get(name) != anyReceiver)
 	}
-	drops, what := dropsWebhooks(params), "unfinished job"
-	if drops {
-		narrowing, what = append(narrowing, "reason"), "pending webhook"
+	all, err := flagParam(params, "all")
+	if err == nil && !all && !slices.ContainsFunc(narrowing, narrows) {
+		return fault.New(fault.Invalid, "%s needs one of %v, or all=true to %s", request, narrowing, effect)
 	}
-	switch status := job.Status(params.Get("status")); {
-	case err != nil:
-		return err
-	case drops && status == job.Queued:
-		return fault.New(fault.Invalid, "status must be completed, failed or absent, because only finished jobs have webhooks, got %q", status)
-	case !drops && status != "" && status != job.Queued:
-		return fault.New(fault.Invalid, "status must be queued or absent, because only unfinished jobs can be cancelled, got %q", status)
-	case !all && !slices.ContainsFunc(narrowing, narrows):
-		return fault.New(fault.Invalid, "a cancellation needs one of %v, or all=true to cancel every %s", narrowing, what)
-	}
-	return nil
+	return err
 }

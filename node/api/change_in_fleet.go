@@ -23,12 +23,17 @@ import (
 // regionChangeTimeout is how long another region may take to change a page. The wait for a lost region ends sooner.
 const regionChangeTimeout = 2 * time.Minute
 
-// changePage is the response to a cancellation, a redrive or a redelivery by filter, which has one of the three lists. An empty page
-// may still have a cursor.
+// changePage is the response to a cancellation, a redrive, a redelivery or a deletion by filter, which has one of the
+// four lists. An empty page may still have a cursor.
 type changePage struct {
 	Cancelled []string  `json:"cancelled,omitzero"`
 	Redriven  []receipt `json:"redriven,omitzero"`
 	Queued    []string  `json:"queued,omitzero"`
+	Deleted   []string  `json:"deleted,omitzero"`
+	// Kept counts the jobs that a deletion has selected and left.
+	Kept int `json:"kept,omitzero"`
+	// OldestCreatedAt is when the oldest job that the page has redriven or redelivered was accepted.
+	OldestCreatedAt int64 `json:"oldest_created_at,omitzero"`
 	// WebhooksQueued counts the webhooks that report the cancellations.
 	WebhooksQueued int `json:"webhooks_queued,omitzero"`
 	pageEnd
@@ -38,7 +43,13 @@ func (p *changePage) add(other changePage) {
 	p.Cancelled, p.Redriven = append(p.Cancelled, other.Cancelled...), append(p.Redriven, other.Redriven...)
 	p.Queued, p.SkippedNodes = append(p.Queued, other.Queued...), append(p.SkippedNodes, other.SkippedNodes...)
 	p.WebhooksQueued += other.WebhooksQueued
+	p.Deleted = append(p.Deleted, other.Deleted...)
+	p.Kept += other.Kept
+	p.OldestCreatedAt = earlier(p.OldestCreatedAt, other.OldestCreatedAt)
 }
+
+// earlier returns the earlier of two times, where 0 means none.
+func earlier(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
 // change is a request that changes the jobs of a filter.
 type change struct {
@@ -154,7 +165,7 @@ func (h *handler) changeInRegions(r *http.Request, c change, cursors map[string]
 		return o, nil
 	}
 	result, _ := fanout.Ask(r.Context(), h.Peers, fanout.Request[jobOutcome]{
-		Scope: fanout.Fleet, Timeout: regionChangeTimeout, Results: c.filter.wantsFinished(),
+		Scope: fanout.Fleet, Timeout: regionChangeTimeout, Results: c.filter.wantsFinished() || c.empty.Deleted != nil,
 		Self: func(ctx context.Context) (jobOutcome, error) { return ask(ctx, h.Region) }, Region: ask,
 	})
 	result.Regions[h.Region] = result.Self
@@ -174,7 +185,7 @@ func (h *handler) changeInRegion(r *http.Request, c change, region, cursor strin
 	if user := c.filter.query.UserID; user != "" { // it may come from the token
 		params.Set("user_id", user)
 	}
-	call := exchange.Call{Method: http.MethodPost, Path: r.URL.Path + "?" + params.Encode(), Header: auth.Confinement(r), Body: c.body}
+	call := exchange.Call{Method: r.Method, Path: r.URL.Path + "?" + params.Encode(), Header: auth.Confinement(r), Body: c.body}
 	err = exchange.Regions{Router: h.Regions}.Do(r.Context(), region, call, func(resp *http.Response) error {
 		o = jobOutcome{resp.StatusCode, &bufferedResponse{header: http.Header{"Content-Type": {"application/json"}}}}
 		if _, err := o.ReadFrom(io.LimitReader(resp.Body, maxPeerPageBytes)); err != nil {
@@ -184,6 +195,8 @@ func (h *handler) changeInRegion(r *http.Request, c change, region, cursor strin
 		switch err := json.Unmarshal(o.Bytes(), &rejection); {
 		case o.status == http.StatusOK:
 			return json.Unmarshal(o.Bytes(), new(changePage))
+		case o.status == http.StatusMethodNotAllowed: // v0.12.0 has no DELETE /jobs
+			return errOlderRelease
 		case err != nil:
 			return fmt.Errorf("it responded with status %d", o.status)
 		case o.status != http.StatusTooManyRequests && o.status != http.StatusServiceUnavailable:

@@ -83,6 +83,9 @@ type Config struct {
 	// Cancel cancels a job of this node and returns the job. For a job that has finished in another way, Cancel returns the job
 	// and a Conflict fault. If Cancel is nil, cancellations are rejected.
 	Cancel func(ctx context.Context, id job.ID) (job.Snapshot, error)
+	// Delete deletes finished jobs of this node, given with their idempotency keys. It skips a job that has work left.
+	// If Delete is nil, deletions are rejected.
+	Delete func(ctx context.Context, jobs map[job.ID]job.Key) error
 	// Webhooks drops and redelivers the webhooks of this node. If nil, only Intake redelivers them.
 	Webhooks webhookControl
 	// Delivery gives the retries of a job that sets none. It may be nil.

@@ -44,6 +44,8 @@ func Routes(c Config) []mux.Route {
 	redrive.AdminIf = mux.ListsAllUsers
 	cancel := h.forUsers("POST /jobs/cancel", mux.UserInHandler, h.cancelByFilter)
 	cancel.AdminIf = mux.ListsAllUsers
+	remove := h.forUsers("DELETE /jobs", mux.UserInHandler, h.deleteByFilter)
+	remove.AdminIf = mux.ListsAllUsers
 	redeliver := h.forUsers("POST /webhooks/redrive", mux.UserParam, h.redeliverByFilter)
 	redeliver.AdminIf = mux.ListsAllUsers
 	list := h.forUsers("GET /jobs", mux.UserParam, h.list)
@@ -58,15 +60,13 @@ func Routes(c Config) []mux.Route {
 	stream := h.aboutJob("GET /jobs/{id}/stream", lookup.stream)
 	stream.Waits = true
 	all := []mux.Route{
-		submit,
-		batch,
-		redrive,
-		cancel,
-		redeliver,
+		submit, batch,
+		redrive, cancel, redeliver, remove,
 		proxy,
 		list,
 		h.aboutJob("GET /jobs/{id}", lookup.getJob),
 		stream,
+		h.forUsers("DELETE /jobs/{id}", mux.UserInHandler, h.deleteJob),
 		h.aboutJob("POST /jobs/{id}/cancel", lookup.cancel),
 		h.forUsers("POST /jobs/{id}/redrive", mux.UserInHandler, h.onlyOwnJob(h.redrive)),
 		h.forUsers("POST /jobs/{id}/webhook/redrive", mux.UserInHandler, h.onlyOwnJob(h.redeliver)),
@@ -112,6 +112,7 @@ func (h *handler) peerRoutes() []mux.Route {
 		h.declare("POST "+HeadersPrefix+"/jobs/{id}/redrive", mux.Peer, h.redrive),
 		h.declare("POST "+HeadersPrefix+"/jobs/{id}/webhook/redrive", mux.Peer, h.redeliver),
 		h.declare("GET "+redrivenPath, mux.Peer, h.redriven),
+		{Pattern: "POST " + deletePath, Access: mux.Peer, Handler: http.HandlerFunc(h.deleteForPeer)},
 	}
 }
 

@@ -65,7 +65,7 @@ func TestRoutes(t *testing.T) {
 	}{
 		{http.MethodGet, "/nothing", 404},
 		{http.MethodGet, "/", 404},
-		{http.MethodDelete, "/jobs", 405},
+		{http.MethodPut, "/jobs", 405},
 		{http.MethodPost, "/health", 405},
 		{http.MethodPost, "/metrics", 405},
 		{http.MethodPut, "/jobs/" + idOf(1).String(), 405},

@@ -47,6 +47,7 @@ func (h *handler) redrivePage(w http.ResponseWriter, r *http.Request, filter job
 		return h.fail(w, r, err)
 	}
 	redriven := []receipt{}
+	var oldest int64
 	for id, cursor := range h.toRedrive(r.Context(), found) {
 		if len(redriven) == filter.query.Limit {
 			found.next = cursor
@@ -65,8 +66,18 @@ func (h *handler) redrivePage(w http.ResponseWriter, r *http.Request, filter job
 			break
 		}
 		redriven = append(redriven, got)
+		oldest = earlier(oldest, found.createdAt(id))
 	}
-	return writeJSON(w, http.StatusOK, changePage{Redriven: redriven, pageEnd: found.end()})
+	return writeJSON(w, http.StatusOK, changePage{Redriven: redriven, OldestCreatedAt: oldest, pageEnd: found.end()})
+}
+
+// createdAt returns when a job of the page or of the plan was accepted. The ID of a migrated job has no time, but such
+// a job has no order key, and so is on the page.
+func (s selection) createdAt(id job.ID) int64 {
+	if i := slices.IndexFunc(s.jobs, func(j selected) bool { return j.id == id }); i >= 0 {
+		return s.jobs[i].summary.CreatedAt
+	}
+	return id.Time().UnixMilli()
 }
 
 // redrivePlan lists the jobs with an order key that the latest redrive has left, oldest first. Stores list the newest first, so

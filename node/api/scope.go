@@ -22,9 +22,9 @@ const (
 )
 
 var (
-	// errOlderRelease is why a peer rejects a valid filter. Every release rejects a parameter that it does not know, so no node applies
+	// errOlderRelease is why a peer rejects a valid request. Every release rejects a parameter that it does not know, so no node applies
 	// only a part of a filter.
-	errOlderRelease = errors.New("it runs an older release, which does not support this filter")
+	errOlderRelease = errors.New("it runs an older release, which does not support this request")
 	errRejected     = errors.New("it has rejected the request")
 )
 

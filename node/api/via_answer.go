@@ -44,6 +44,7 @@ func (h *handler) runAnswer(
 	got, err = h.Via.ServeWeb(a.Context(), route, client, q, func(got routes.Result) (whole bool) {
 		resp := got.Response
 		setJobID(w.Header(), got.ID)
+		a.SetJob(got.ID)
 		status = resp.Status
 		ctx, cancel := context.WithCancel(a.Context())
 		defer cancel()

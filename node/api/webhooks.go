@@ -129,22 +129,24 @@ func (h *handler) redeliverPage(w http.ResponseWriter, r *http.Request, filter j
 		return h.fail(w, r, err)
 	}
 	queued := []string{}
+	var oldest int64
 	for _, j := range found.jobs {
 		o := h.actOnJob(r, j.id, "webhook/redrive?webhook="+string(filter.query.Webhook), d.redeliver)
 		switch missesHeaders := o.status == http.StatusConflict && !d.changes.Empty(); {
 		case o.status == http.StatusAccepted:
 			queued = append(queued, j.summary.JobID)
+			oldest = earlier(oldest, j.summary.CreatedAt)
 		case o.movedOn() && !missesHeaders:
 		case len(queued) > 0:
 			found.next = cursorAt(j.id)
-			return writeJSON(w, http.StatusOK, changePage{Queued: queued, pageEnd: found.end()})
+			return writeJSON(w, http.StatusOK, changePage{Queued: queued, OldestCreatedAt: oldest, pageEnd: found.end()})
 		case missesHeaders:
 			return h.fail(w, r, fault.New(fault.Unavailable, "the delivery of job %s is in flight with its old headers", j.id))
 		default:
 			return o.relay(w)
 		}
 	}
-	return writeJSON(w, http.StatusOK, changePage{Queued: queued, pageEnd: found.end()})
+	return writeJSON(w, http.StatusOK, changePage{Queued: queued, OldestCreatedAt: oldest, pageEnd: found.end()})
 }
 
 func (h *handler) redeliveryFilterOf(r *http.Request, changes job.HeaderChanges) (jobFilter, error) {

@@ -23,7 +23,7 @@ const (
 	ScopeCluster = "cluster" // the same as ScopeRegion
 )
 
-// Query selects jobs to list, cancel or redrive. Zero fields select everything.
+// Query selects jobs to list, cancel, redrive or delete. Zero fields select everything.
 type Query struct {
 	UserID  string
 	Status  job.Status
@@ -40,13 +40,31 @@ type Query struct {
 	Since, Until time.Time
 	// Scope is ScopeNode, ScopeRegion or ScopeFleet. The default is ScopeNode for List, and ScopeRegion for the other methods.
 	Scope string
-	// All confirms that CancelMatching may cancel every unfinished job. Without it, the node rejects a query that selects them all.
+	// All confirms that CancelMatching or DeleteMatching may select every job. Without it, the node rejects such a query.
 	All bool
 	// Receiver is the host[:port] of the webhook URL.
 	Receiver string
 	// LeftOut, unless it is nil, is set to the nodes and regions outside the scope. A region's name follows the word "region".
 	// With ScopeFleet, it names the regions that were drained or taken over, and have not responded.
 	LeftOut *[]string
+	// Totals, unless it is nil, is updated with each page.
+	Totals *Totals
+}
+
+// Totals sums up the pages of a change by filter.
+type Totals struct {
+	// Oldest is when the oldest job of a redrive or a redelivery was accepted. It is zero if there was none.
+	Oldest time.Time
+	// Kept counts the jobs that a deletion has selected and left: unfinished ones, those with a pending webhook, and
+	// those of batches.
+	Kept int
+}
+
+func (t *Totals) add(p page) {
+	t.Kept += p.Kept
+	if oldest := time.UnixMilli(p.Oldest); p.Oldest != 0 && (t.Oldest.IsZero() || oldest.Before(t.Oldest)) {
+		t.Oldest = oldest
+	}
 }
 
 // params returns the query string for a route. It omits the route's default scope, because a v0.3.0 node rejects that parameter.
@@ -97,7 +115,7 @@ func (e *SkippedNodesError) Error() string {
 // headers, attempts or result.
 func (c *Client) List(ctx context.Context, q Query) iter.Seq2[Job, error] {
 	list := request{method: http.MethodGet, path: "/jobs", query: q.params(ScopeNode)}
-	return untilError(paginate(ctx, c, list, q.LeftOut, func(p page) []Job { return p.Jobs }))
+	return untilError(paginate(ctx, c, list, q, func(p page) []Job { return p.Jobs }))
 }
 
 // CancelMatching cancels the unfinished jobs that match q as the caller iterates, and yields their IDs. If q.Webhook is
@@ -119,7 +137,7 @@ func (c *Client) CancelMatchingFunc(ctx context.Context, q Query, queued func(we
 		params.Set("all", "true")
 	}
 	cancel := request{method: http.MethodPost, path: "/jobs/cancel", query: params}
-	return paginate(ctx, c, cancel, q.LeftOut, func(p page) []string {
+	return paginate(ctx, c, cancel, q, func(p page) []string {
 		queued(p.Webhooks)
 		return p.Cancelled
 	})
@@ -131,15 +149,18 @@ func (c *Client) CancelMatchingFunc(ctx context.Context, q Query, queued func(we
 func (c *Client) RedriveMatching(ctx context.Context, q Query, changes HeaderChanges) iter.Seq2[Receipt, error] {
 	q.Scope = cmp.Or(q.Scope, ScopeCluster)
 	redrive := request{method: http.MethodPost, path: "/jobs/redrive", query: q.params(ScopeNode), body: changes.body()}
-	return paginate(ctx, c, redrive, q.LeftOut, func(p page) []Receipt { return p.Redriven })
+	return paginate(ctx, c, redrive, q, func(p page) []Receipt { return p.Redriven })
 }
 
-// page is a page of a list, a cancellation or a redrive.
+// page is a page of a list, or of a change by filter.
 type page struct {
 	Jobs         []Job     `json:"jobs"`
 	Cancelled    []string  `json:"cancelled"`
 	Redriven     []Receipt `json:"redriven"`
 	Queued       []string  `json:"queued"`
+	Deleted      []string  `json:"deleted"`
+	Kept         int       `json:"kept"`
+	Oldest       int64     `json:"oldest_created_at"`
 	Webhooks     int       `json:"webhooks_queued"`
 	NextCursor   string    `json:"next_cursor"`
 	LeftOut      []string  `json:"left_out"`
@@ -151,12 +172,12 @@ type page struct {
 }
 
 func (p *page) valid() bool {
-	return p.Jobs != nil || p.Cancelled != nil || p.Redriven != nil || p.Queued != nil
+	return p.Jobs != nil || p.Cancelled != nil || p.Redriven != nil || p.Queued != nil || p.Deleted != nil
 }
 
 // paginate yields the items of each page. If the caller continues after a temporary rejection, it requests the
 // same page again.
-func paginate[T any](ctx context.Context, c *Client, first request, leftOut *[]string, items func(page) []T) iter.Seq2[T, error] {
+func paginate[T any](ctx context.Context, c *Client, first request, filter Query, items func(page) []T) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
 		q, skipped, away := first, make(map[string]string), false
@@ -169,8 +190,11 @@ func paginate[T any](ctx context.Context, c *Client, first request, leftOut *[]s
 				}
 				continue
 			}
-			if leftOut != nil && (p.LeftOut != nil || !q.query.Has("cursor")) { // later pages ask fewer regions
-				*leftOut = p.LeftOut
+			if filter.LeftOut != nil && (p.LeftOut != nil || !q.query.Has("cursor")) { // later pages ask fewer regions
+				*filter.LeftOut = p.LeftOut
+			}
+			if filter.Totals != nil {
+				filter.Totals.add(p)
 			}
 			for _, item := range items(p) {
 				if !yield(item, nil) {

@@ -33,5 +33,5 @@ func (c *Client) RedriveWebhookWith(ctx context.Context, id string, headers map[
 func (c *Client) RedriveWebhooks(ctx context.Context, q Query, headers map[string]string) iter.Seq2[string, error] {
 	body := HeaderChanges{WebhookHeaders: headers}.body()
 	redrive := request{method: http.MethodPost, path: "/webhooks/redrive", query: q.params(ScopeCluster), body: body}
-	return paginate(ctx, c, redrive, q.LeftOut, func(p page) []string { return p.Queued })
+	return paginate(ctx, c, redrive, q, func(p page) []string { return p.Queued })
 }

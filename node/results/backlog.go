@@ -10,14 +10,15 @@ import (
 // backlog is the FIFO buffer of records waiting to be written to Valkey. Key entries and results have separate budgets, so that a
 // few large results do not displace many keys.
 //
-// mu guards list and used.
+// mu guards list, used and removed.
 type backlog struct {
 	limit weight        // the budgets
 	more  chan struct{} // signaled when a record is added
 
-	mu   sync.Mutex
-	list []record
-	used weight
+	mu      sync.Mutex
+	list    []record
+	used    weight
+	removed int // how many records have left the list
 }
 
 // weight is a size in bytes, split into key entries and results.
@@ -67,6 +68,7 @@ func (b *backlog) drop(n int) {
 		b.list[i] = record{} // let the strings be collected
 	}
 	b.list = b.list[n:]
+	b.removed += n
 	if len(b.list) == 0 {
 		b.list = nil
 	}
@@ -79,6 +81,13 @@ func (b *backlog) clear() int {
 	n := len(b.list)
 	b.list, b.used = nil, weight{}
 	return n
+}
+
+// progress returns how many records have left the buffer, and how many have entered it.
+func (b *backlog) progress() (removed, added int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.removed, b.removed + len(b.list)
 }
 
 // size returns the number of buffered bytes.

@@ -15,6 +15,15 @@ def test_jobs_are_listed_and_cancelled_across_pages(client: aquifer.Client, job:
     assert [j["job_id"] for j in client.list_jobs(user_id=user, status="queued")] == ids[3:]
 
 
+def test_finished_jobs_are_deleted(client: aquifer.Client, job: aquifer.Submission) -> None:
+    job.pop("webhook_url", None)
+    ids = [client.wait(client.submit(**job | {"idempotent_key": key})["job_id"])["job_id"] for key in "abc"]
+    client.delete(ids[0])
+    with pytest.raises(aquifer.APIError, match="job not found"):
+        client.delete(ids[0])
+    assert client.delete_jobs(user_id=job["user_id"], limit=1) == ids[:0:-1]
+
+
 def test_unset_filter_value_is_rejected(client: aquifer.Client, job: aquifer.Submission) -> None:
     unset: Any = None
     with pytest.raises(aquifer.APIError, match="key_prefix must not be empty"):

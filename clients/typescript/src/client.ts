@@ -40,6 +40,7 @@ interface BatchResult {
 interface Page {
   jobs?: Job[];
   cancelled?: string[];
+  deleted?: string[];
   redriven?: Receipt[];
   next_cursor?: string;
   skipped_nodes?: { node_id: string; error: string }[];
@@ -102,6 +103,11 @@ export class Client {
     return (await this.#send("POST", `${jobPath(id)}/redrive`, options, changes)).json();
   }
 
+  /** Deletes a finished job with its result, and frees its idempotency key. One with work left gives status 409. */
+  async delete(id: string, options: CallOptions = {}): Promise<void> {
+    await (await this.#send("DELETE", jobPath(id), options)).json();
+  }
+
   /** Yields the jobs that match a filter, from newest to oldest, without their headers, attempts and results. */
   async *listJobs(filter: JobFilter = {}, options: CallOptions = {}): AsyncGenerator<Job, void> {
     for await (const page of this.#pages("GET", "/jobs", filter, options)) yield* page.jobs ?? [];
@@ -111,6 +117,13 @@ export class Client {
   async cancelJobs(filter: JobFilter & { all?: true }, options: CallOptions = {}): Promise<string[]> {
     const ids: string[] = [];
     for await (const page of this.#pages("POST", "/jobs/cancel", filter, options)) ids.push(...(page.cancelled ?? []));
+    return ids;
+  }
+
+  /** Deletes the finished jobs that match a filter, and returns their IDs. An empty filter needs `all`. */
+  async deleteJobs(filter: JobFilter & { all?: true }, options: CallOptions = {}): Promise<string[]> {
+    const ids: string[] = [];
+    for await (const page of this.#pages("DELETE", "/jobs", filter, options)) ids.push(...(page.deleted ?? []));
     return ids;
   }
 

@@ -25,6 +25,17 @@ test("jobs are listed and cancelled across pages", async () => {
   assert.deepEqual(await keys({ user_id, status: "queued" }), ["b-1"]);
 });
 
+test("finished jobs are deleted", async () => {
+  const user_id = randomUUID();
+  for (const idempotent_key of ["a", "b", "c"]) {
+    await client.submit({ user_id, idempotent_key, url: "http://127.0.0.1:1/", method: "GET", delay_ms: 3_600_000 });
+  }
+  const [first = "", ...others] = await client.cancelJobs({ user_id });
+  await client.delete(first);
+  await assert.rejects(client.delete(first), { message: /job not found/ });
+  assert.deepEqual(await client.deleteJobs({ user_id, limit: 1 }), others);
+});
+
 test("a redrive replaces a header", async () => {
   const target = endpoint();
   const user_id = randomUUID();

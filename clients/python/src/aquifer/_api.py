@@ -65,6 +65,10 @@ class API:
         params = {**where, "all": "true"} if every_job else where
         return Pages(self._filtered("POST", "/jobs/cancel", params), "cancelled", self.patience)
 
+    def delete_jobs(self, where: JobFilter, every_job: bool) -> Pages[str]:
+        params = {**where, "all": "true"} if every_job else where
+        return Pages(self._filtered("DELETE", "/jobs", params), "deleted", self.patience)
+
     def redrive_jobs(self, where: JobFilter, headers: Headers, webhook_headers: Headers) -> Pages[Receipt]:
         request = self._filtered("POST", "/jobs/redrive", where, _header_changes(headers, webhook_headers))
         return Pages(request, "redriven", self.patience)

@@ -74,6 +74,10 @@ class Client:
         """Run a finished job again as a new job. The given headers replace those of the same names."""
         return decode_receipt(self._http.send(self._api.redrive(job_id, headers, webhook_headers)))
 
+    def delete(self, job_id: str) -> None:
+        """Delete a finished job with its result, and free its idempotency key. One with work left gives status 409."""
+        decode_receipt(self._http.send(self._api.job("DELETE", job_id)))
+
     def list_jobs(self, **where: Unpack[JobFilter]) -> Generator[Job, None, None]:
         """Yield the jobs that match a filter, from newest to oldest."""
         return paginate(self._http, self._api.list_jobs(where))
@@ -81,6 +85,10 @@ class Client:
     def cancel_jobs(self, *, all: bool = False, **where: Unpack[JobFilter]) -> list[str]:
         """Cancel the unfinished jobs that match a filter, and return their IDs. An empty filter needs all=True."""
         return list(paginate(self._http, self._api.cancel_jobs(where, all)))
+
+    def delete_jobs(self, *, all: bool = False, **where: Unpack[JobFilter]) -> list[str]:
+        """Delete the finished jobs that match a filter, and return their IDs. An empty filter needs all=True."""
+        return list(paginate(self._http, self._api.delete_jobs(where, all)))
 
     def redrive_jobs(
         self, *, headers: Headers = None, webhook_headers: Headers = None, **where: Unpack[JobFilter]
@@ -170,6 +178,10 @@ class AsyncClient:
         """See Client.redrive."""
         return decode_receipt(await self._http.send(self._api.redrive(job_id, headers, webhook_headers)))
 
+    async def delete(self, job_id: str) -> None:
+        """See Client.delete."""
+        decode_receipt(await self._http.send(self._api.job("DELETE", job_id)))
+
     def list_jobs(self, **where: Unpack[JobFilter]) -> AsyncGenerator[Job, None]:
         """See Client.list_jobs."""
         return apaginate(self._http, self._api.list_jobs(where))
@@ -177,6 +189,10 @@ class AsyncClient:
     async def cancel_jobs(self, *, all: bool = False, **where: Unpack[JobFilter]) -> list[str]:
         """See Client.cancel_jobs."""
         return [job_id async for job_id in apaginate(self._http, self._api.cancel_jobs(where, all))]
+
+    async def delete_jobs(self, *, all: bool = False, **where: Unpack[JobFilter]) -> list[str]:
+        """See Client.delete_jobs."""
+        return [job_id async for job_id in apaginate(self._http, self._api.delete_jobs(where, all))]
 
     async def redrive_jobs(
         self, *, headers: Headers = None, webhook_headers: Headers = None, **where: Unpack[JobFilter]

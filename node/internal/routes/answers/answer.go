@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // Answer is a marked request and its response. It is safe for concurrent use.
@@ -19,6 +20,7 @@ type Answer struct {
 	failure error         // the argument of End; set before decided is closed
 
 	// Table.mu guards the following fields.
+	jobID       job.ID // of the request's record; zero before the response
 	secretHash  string
 	connections []*Connection // oldest first
 	attempt     *Attempt      // nil unless the request is running
@@ -52,6 +54,13 @@ func (a *Answer) SetRunning(attempt *Attempt) {
 	if a.attempt = attempt; attempt == nil && len(a.connections) == 0 {
 		a.abort()
 	}
+}
+
+// SetJob records the ID under which Table.Delete finds the answer.
+func (a *Answer) SetJob(id job.ID) {
+	a.table.mu.Lock()
+	defer a.table.mu.Unlock()
+	a.jobID = id
 }
 
 // SetUpload records how to find out whether the request's body is still incomplete. incomplete must not call the Table.

@@ -159,6 +159,17 @@ func (t *Table) Node() string { return t.TagOf(t.cfg.Member) }
 // TagOf is Node for any member of the cluster.
 func (t *Table) TagOf(member string) string { return Hash(t.cfg.Region + "\x00" + member)[:tagDigits] }
 
+// Delete ends the answers of deleted web requests.
+func (t *Table) Delete(jobs map[job.ID]bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, a := range t.byID {
+		if jobs[a.jobID] {
+			a.abort()
+		}
+	}
+}
+
 // Close ends all answers.
 func (t *Table) Close() {
 	t.mu.Lock()

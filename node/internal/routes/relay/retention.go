@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
@@ -102,6 +103,15 @@ func (c *Clients) drop(e *call) {
 		e.retained = nil
 		a.spool.Drop()
 		c.prune(a.id, e)
+	}
+}
+
+// Delete drops the retained response of a job, if there is one.
+func (c *Clients) Delete(id job.ID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.calls[id]; e != nil {
+		c.drop(e)
 	}
 }
 

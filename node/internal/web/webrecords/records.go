@@ -4,6 +4,7 @@ package webrecords
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -170,6 +171,20 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 		s.dropOldest()
 	}
 	return job.Entry{}, nil
+}
+
+// DeleteRecord deletes the record of a finished web request, and reports whether there was one.
+func (s *Store) DeleteRecord(id job.ID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.records[id]
+	if r == nil || !r.state.Phase().Ended() {
+		return false
+	}
+	s.finished = slices.DeleteFunc(s.finished, func(other *record) bool { return other == r })
+	s.bytes -= r.size()
+	delete(s.records, id)
+	return true
 }
 
 func (s *Store) dropOldest() {

@@ -57,6 +57,39 @@ paths:
               schema: {$ref: "#/components/schemas/JobPage"}
         "400": {$ref: "#/components/responses/Invalid"}
         default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: deleteJobs
+      tags: [jobs]
+      summary: Delete the finished jobs that match a filter
+      description: >-
+        It also deletes their copies outside the scope. The nodes in `skipped_nodes` may still have matching jobs, or copies of deleted ones.
+        Without `user_id`, the request needs an admin token or a user token.
+      parameters:
+        - {$ref: "#/components/parameters/UserFilter"}
+        - {$ref: "#/components/parameters/TargetFilter"}
+        - {$ref: "#/components/parameters/StatusFilter"}
+        - {$ref: "#/components/parameters/WebhookFilter"}
+        - {$ref: "#/components/parameters/ReceiverFilter"}
+        - {$ref: "#/components/parameters/ResponseStatusFilter"}
+        - {$ref: "#/components/parameters/ReasonFilter"}
+        - {$ref: "#/components/parameters/KeyPrefixFilter"}
+        - {$ref: "#/components/parameters/OrderKeyFilter"}
+        - {$ref: "#/components/parameters/Since"}
+        - {$ref: "#/components/parameters/Until"}
+        - {$ref: "#/components/parameters/Redrivable"}
+        - {$ref: "#/components/parameters/Scope"}
+        - {$ref: "#/components/parameters/Cursor"}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
+        - {name: all, in: query, description: Required for a filter that selects every finished job., schema: {type: boolean, enum: [true]}}
+      responses:
+        "200":
+          description: One page of deleted jobs. An empty page may still have a cursor.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/DeletePage"}
+        "400": {$ref: "#/components/responses/Invalid"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        default: {$ref: "#/components/responses/Error"}
   /jobs/cancel:
     post:
       operationId: cancelJobs
@@ -106,6 +139,25 @@ paths:
             application/json:
               schema: {$ref: "#/components/schemas/Job"}
         "404": {$ref: "#/components/responses/NotFound"}
+        default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: deleteJob
+      tags: [jobs]
+      summary: Delete a finished job
+      description: >-
+        It removes the job with its result and its credentials from all nodes and from Valkey, and frees its idempotency key.
+        A job that is unfinished, has a pending webhook or belongs to a batch gets 409. A 503 names the places where a copy may remain.
+      parameters:
+        - {$ref: "#/components/parameters/JobID"}
+      responses:
+        "200":
+          description: The job is deleted.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/DeletedJob"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
         default: {$ref: "#/components/responses/Error"}
   /jobs/{id}/cancel:
     post:
@@ -234,6 +286,25 @@ components:
         next_cursor: {type: string, description: Absent on the last page.}
         skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
         left_out: {$ref: "#/components/schemas/LeftOut"}
+    DeletedJob:
+      type: object
+      required: [job_id, deleted]
+      properties:
+        job_id: {$ref: "#/components/schemas/JobID"}
+        deleted: {type: boolean, description: Always true.}
+    DeletePage:
+      type: object
+      required: [deleted]
+      properties:
+        deleted: {type: array, items: {$ref: "#/components/schemas/JobID"}}
+        kept: {type: integer, description: "The number of matching jobs that are unfinished, have a pending webhook or belong to a batch."}
+        next_cursor: {type: string, description: Absent on the last page.}
+        skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
+        left_out: {$ref: "#/components/schemas/LeftOut"}
+    OldestCreatedAt:
+      type: integer
+      format: int64
+      description: When the oldest job that this page repeats was accepted. Absent on an empty page. A region of v0.12.0 does not report it.
     LeftOut:
       type: array
       description: >-

@@ -260,6 +260,7 @@ components:
       required: [redriven]
       properties:
         redriven: {type: array, items: {$ref: "#/components/schemas/Receipt"}}
+        oldest_created_at: {$ref: "#/components/schemas/OldestCreatedAt"}
         next_cursor: {type: string, description: Absent on the last page.}
         skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
         left_out: {$ref: "#/components/schemas/LeftOut"}

@@ -136,6 +136,7 @@ components:
       required: [queued]
       properties:
         queued: {type: array, items: {$ref: "#/components/schemas/JobID"}}
+        oldest_created_at: {$ref: "#/components/schemas/OldestCreatedAt"}
         next_cursor: {type: string, description: Absent on the last page.}
         skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
         left_out: {$ref: "#/components/schemas/LeftOut"}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
@@ -142,5 +143,17 @@ func TestVanishedClientHardlyDelaysALoneNodesStop(t *testing.T) {
 		if took := n.Stop(); took > 7*time.Second {
 			s.t.Errorf("the shutdown took %v", took)
 		}
+	})
+}
+
+func TestAnswerIsDeletedWithItsRecord(t *testing.T) {
+	atOneNode(t, func(s *site, n *nodetest.Node) {
+		p := s.newPage("POST", "events=2").send(n).read(5).away(10 * time.Second)
+		for _, err := range n.Client().DeleteMatching(s.t.Context(), client.Query{All: true}) {
+			if err != nil {
+				s.t.Fatal(err)
+			}
+		}
+		p.resume(n, 410)
 	})
 }

@@ -4,7 +4,7 @@ import { openDialog } from "../actions.js";
 import { get, nodeTime, postPage } from "../api.js";
 import { code, facts, meter } from "../components.js";
 import { h, render } from "../dom.js";
-import { count, plural } from "../format.js";
+import { ago, count, plural, time } from "../format.js";
 
 const pageSize = 200;
 const labels = {
@@ -47,19 +47,23 @@ async function eachPage(dialog, next) {
   return [...skipped.values()].join(" ");
 }
 
+const age = (unixMS) => h("strong", { title: time(unixMS) }, ago(nodeTime() - unixMS));
+
 /** Counts the jobs of a filter. until keeps a later request from the jobs that arrive after the count. */
 async function countJobs(dialog, filter, onProgress) {
   let total = 0;
   let latest = 0;
+  let oldest = Infinity;
   const skipped = await eachPage(dialog, async (cursor) => {
     const page = await get("jobs", { ...filter, cursor, limit: pageSize });
     total += page.jobs.length;
     latest = Math.max(latest, ...page.jobs.map(changedAt));
+    oldest = Math.min(oldest, ...page.jobs.map((job) => job.created_at));
     onProgress(total);
     return page;
   });
   const afterCounted = latest + 1 || nodeTime() + 1000;
-  return { total, skipped, until: skipped ? Math.max(afterCounted, nodeTime()) : afterCounted };
+  return { total, oldest, skipped, until: skipped ? Math.max(afterCounted, nodeTime()) : afterCounted };
 }
 
 /**
@@ -98,7 +102,8 @@ export async function openBulkDialog(action, filter, where) {
   submit.disabled = true;
   try {
     counted = await countJobs(dialog, filter, (n) => render(status, `Counting… ${count(n)} so far.`));
-    render(status, "This affects ", h("strong", {}, `${plural(counted.total, noun)} ${where}`), ".");
+    render(status, "This affects ", h("strong", {}, `${plural(counted.total, noun)} ${where}`), ".",
+      counted.total > 0 && [" The oldest job was accepted ", age(counted.oldest), "."]);
     render(dialog.querySelector(".error"), counted.skipped && `Not counted: ${counted.skipped}`);
     submit.disabled = counted.total === 0;
   } catch (error) {

@@ -30,7 +30,7 @@ export async function load({ id }) {
 export const isLive = (job) => job !== null && (!isFinished(job) || job.webhook.state === "pending");
 
 export function view(job) {
-  if (!job) return empty("Job not found", ["The ID is wrong, or the job has expired. ", link(href("jobs"), "List the jobs")]);
+  if (!job) return empty("Job not found", ["The ID is wrong, or the job has expired or was deleted. ", link(href("jobs"), "List the jobs")]);
   return [
     heading([title, " ", statusBadge(job)], code(job.job_id), buttons(job)),
     job.waiting ? waiting(job) : waited(job),

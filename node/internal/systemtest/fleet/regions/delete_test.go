@@ -1,0 +1,71 @@
+package regions_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+func (w *world) wantDeleted(ids ...string) {
+	w.t.Helper()
+	for _, n := range slices.Concat(w.ams, w.iad, w.ord) {
+		for _, id := range ids {
+			if _, err := n.Client().Get(w.t.Context(), id); !fault.Is(err, fault.NotFound) {
+				w.t.Errorf("%s returns the deleted job %s: %v", n.Name, id, err)
+			}
+		}
+	}
+}
+
+func TestDeletionRemovesTheCopiesThatADrainHasMade(t *testing.T) {
+	eachSize(t, func(t *testing.T, w *world) {
+		ids := []string{w.submit(w.ams[0], "a"), w.submit(w.ams[0], "b"), w.submit(w.ams[0], "c")}
+		w.finish(ids...)
+		w.drain(false)
+		w.askAMS("DELETE", "/jobs/"+ids[0], 200)
+		w.askAMS("DELETE", "/jobs?user_id=b", 200)
+		w.wantDeleted(ids[:2]...)
+		w.finish(ids[2])
+	})
+}
+
+func TestDeletionReachesOtherRegionsOrNamesThem(t *testing.T) {
+	eachSize(t, func(t *testing.T, w *world) {
+		ids := []string{w.submit(w.iad[0], "a"), w.submit(w.iad[0], "b"), w.submit(w.ams[0], "c")}
+		own, lost := w.submit(w.ams[0], "own"), w.submit(w.ord[0], "lost")
+		w.finish(append(ids, own, lost)...)
+		w.askAMS("DELETE", "/jobs/"+ids[0], 200)
+		w.askAMS("DELETE", "/jobs?user_id=b&scope=fleet", 200)
+		w.askAMS("DELETE", "/jobs?user_id=c&scope=fleet", 200)
+		w.wantDeleted(ids...)
+		w.ord[0].Kill(nodetest.ProcessDeath)
+		w.askAMS("DELETE", "/jobs/"+own, 200)
+		w.askAMS("DELETE", "/jobs/"+lost, 503)
+		if got := w.askAMS("DELETE", "/jobs?all=true&scope=fleet", 200); fmt.Sprint(got.Skipped) != "[{region ord}]" {
+			t.Errorf("got %+v", got)
+		}
+	})
+}
+
+func TestRedriveReportsTheOldestJobOfAllRegions(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		first := w.submit(w.iad[0], "first")
+		time.Sleep(time.Minute)
+		w.finish(first, w.submit(w.ams[0], "second"), w.submit(w.ord[0], "third"))
+		q := client.Query{Status: job.Completed, Scope: client.ScopeFleet, Until: time.Now(), Totals: new(client.Totals)}
+		for _, err := range w.ams[0].Client().RedriveMatching(t.Context(), q, client.HeaderChanges{}) {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if j, _ := w.iad[0].Client().Get(t.Context(), first); q.Totals.Oldest.UnixMilli() != j.CreatedAt {
+			t.Errorf("got %v, want %d", q.Totals.Oldest, j.CreatedAt)
+		}
+	})
+}
