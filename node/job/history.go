@@ -22,10 +22,19 @@ func (h History) Extend(j *Job, s State) State {
 	if s.Status == Failed {
 		keep = h.Failed
 	}
-	if s.Succeeded() && j.Request.Scope == ScopeUser && j.RedriveOf.IsZero() && h.Key > 0 {
+	if h.Key > 0 && j.keepsKeyForRepeats(s) {
 		s.KeyUntil = j.CreatedAt + h.Key.Milliseconds()
 	}
 	return s.keptUntil(s.ExpiresAt, s.EndedAt+keep.Milliseconds())
+}
+
+// keepsKeyForRepeats is false for a model call whose response cannot be replayed. A repeat would only get an error.
+func (j *Job) keepsKeyForRepeats(s State) bool {
+	r := &j.Request
+	if !s.Succeeded() || r.Scope != ScopeUser || !j.RedriveOf.IsZero() {
+		return false
+	}
+	return !r.Relayed || r.Call.IsPlain() || !s.Result.Truncated && !s.Result.Partial
 }
 
 // AfterFailedWebhook returns the state of a job whose webhook has failed or was rejected at the given time, in Unix ms.

@@ -232,6 +232,7 @@ func (n *Node) WaitIdle() {
 // persistentGauges returns the gauges that need not be zero after a shutdown.
 func persistentGauges() map[string]bool {
 	return map[string]bool{
+		"aquifer_history_jobs": true, "aquifer_history_bytes": true,
 		"aquifer_store_bytes": true, "aquifer_wal_sync_lag_seconds": true, "aquifer_store_disk_full": true, "aquifer_admission_disk_full": true,
 		"aquifer_target_rps": true, "aquifer_target_rps_configured": true,
 		"aquifer_target_max_concurrent": true, "aquifer_target_max_concurrent_configured": true,
