@@ -26,7 +26,9 @@ type peerParts struct {
 	census census.Table
 	fanout fanout.Peers
 	taker  *handoff.Taker
-	heir   *inheritance.Heir // nil if the store cannot hold jobs
+	// finished tracks the copies that a stop gives to other members.
+	finished membership.FinishedJobs
+	heir     *inheritance.Heir // nil if the store cannot hold jobs
 	clusterParts
 	regionParts
 }
@@ -54,6 +56,7 @@ type peerWiring struct {
 }
 
 func (w *peerWiring) build(ctx context.Context) error {
+	w.finished.Store = w.storage.local
 	w.jobs.runner.Worker.Mover, w.jobs.hookRunner.Deliverer.Mover = w, w
 	w.jobs.hookRunner.Suspends = func(e job.Entry) bool {
 		return w.mayBeInOtherRegion(w.transport.deliveries, w.jobs.webhooks, e.Lane, e.ID)

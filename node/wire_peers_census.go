@@ -14,7 +14,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet/diagnosis"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -122,8 +121,7 @@ func (w *peerWiring) censusFeature(self *atomic.Pointer[census.Entry]) feature {
 		final.Stopped, final.TranscriptsUntil = true, w.sockets.transcriptsUntil.Load()
 		final.ResultsUntil, final.BatchesUntil = 0, 0
 		if w.handoff == nil || !w.handoff.CopiedAll() {
-			kept, _ := w.storage.local.(membership.FinishedJobStore)
-			final.ResultsUntil, final.BatchesUntil = census.ResultsUntil(ctx, kept)
+			final.ResultsUntil, final.BatchesUntil = census.ResultsUntil(ctx, w.finished.Uncopied)
 		}
 		self.Store(&final)
 		t.Flush(ctx)

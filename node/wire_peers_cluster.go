@@ -10,10 +10,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster/valkey"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/lending"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/duplicates"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
@@ -98,12 +100,22 @@ func (w *peerWiring) addCluster(ctx context.Context) error {
 	w.keys = keylookup.New(keylookup.Config{
 		SelfID: c.SelfID, Store: w.storage.store, Peers: w.cluster, RouteOwners: owners, Draining: w.draining.Load, Moving: w.mover.Moving,
 		HasValkey: w.cfg.claimsKeys() || w.storage.replicator != nil, Logger: w.deps.Logger, Registerer: w.deps.Registry,
+		InValkey: w.findInValkey,
 	})
 	w.addMembership()
 	w.reloads.addDriftMonitor(w.cluster)
 	w.addLeases()
 	w.addDuplicateCheck()
 	return w.addHandoff()
+}
+
+// findInValkey is keylookup.Config.InValkey.
+func (w *peerWiring) findInValkey(ctx context.Context, q *job.Request) *intake.Remote {
+	if w.cfg.claimsKeys() {
+		return idempotency.Claims{Shared: w.storage.shared}.Find(ctx, q)
+	}
+	copied, _ := w.storage.replicator.Find(ctx, q.Key().Hash()) // after an error, the key stays unknown
+	return keylookup.Describe(copied).For(q)
 }
 
 func (w *peerWiring) addMembership() {

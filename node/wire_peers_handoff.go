@@ -22,6 +22,7 @@ func (w *peerWiring) addHandoff() (err error) {
 	w.handoff, err = w.cluster.NewHandoff(membership.HandoffConfig{
 		Store: w.storage.store, Queues: w.lines(), Holds: w.jobs.holds, Mover: w.mover, Scheduler: w.jobs.scheduler,
 		Backlog: w.jobs.backlog, Admit: w.storage.gate.Admit, Rebalance: rebalancer.Run,
+		Finished: &w.finished, LeaveKeys: w.keys.Leave,
 		Announce: func(ctx context.Context, jobs []store.Handed) {
 			rebalancer.Arrived()
 			w.keys.Announce(ctx, jobs)
@@ -132,7 +133,7 @@ func finishWithPayload(
 // passesOn reports whether a cluster member leaves a new job or call to the next-ranked member. It keeps a request whose idempotency
 // key it may have, because only this node can respond to that.
 func (w *peerWiring) passesOn(ctx context.Context, q *job.Request) bool {
-	return (w.cannotStore(q) || w.transport.reach.Declines(ctx, q)) && !w.mayHaveKey(ctx, q.Key())
+	return (w.cannotStore(q) || w.transport.reach.Declines(ctx, q)) && !w.mayHaveKey(ctx, q)
 }
 
 // cannotStore reports whether the node's disk would reject a request, or keep it waiting.
@@ -148,11 +149,11 @@ func (w *peerWiring) cannotStore(q *job.Request) bool {
 }
 
 // mayHaveKey reports whether the node has the job of a key, is storing it, or has redirected it to another region.
-func (w *peerWiring) mayHaveKey(ctx context.Context, key job.Key) bool {
+func (w *peerWiring) mayHaveKey(ctx context.Context, q *job.Request) bool {
 	if w.pins != nil {
-		if region, err := w.pins.Pinned(ctx, key.Hash()); region != "" || err != nil {
+		if region, err := w.pins.Pinned(ctx, q.Key().Hash()); region != "" || err != nil {
 			return true
 		}
 	}
-	return w.keys.MayHave(ctx, key)
+	return w.keys.MayHave(ctx, q)
 }

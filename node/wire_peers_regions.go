@@ -128,7 +128,8 @@ func (w *peerWiring) newRegionRouter(peers *egress.Client, signer cluster.Seal, 
 		Self: c.Self, NodeID: w.cfg.memberID(), Provider: &w.listing, ProviderName: c.provider(), Pins: pins, Seal: signer, Dial: peers.Dial,
 		PollInterval: seconds(c.PollSeconds), HopTimeout: w.cfg.Proxy.DirectTimeout() + hopMargin, MaxRegions: c.MaxHops,
 		GateCooldown: seconds(c.GateCooldownSeconds), RetryAfter: seconds(c.RetryAfterSeconds),
-		PinTTL: w.cfg.QueuedTTL() + max(w.cfg.FailedTTL(), w.cfg.CompletedTTL()), CompletedPinTTL: w.cfg.CompletedTTL(),
+		PinTTL:          max(w.cfg.QueuedTTL()+max(w.cfg.FailedTTL(), w.cfg.CompletedTTL()), w.cfg.keyRetention()),
+		CompletedPinTTL: w.cfg.CompletedTTL(), SucceededPinTTL: w.cfg.keyRetention(),
 		SharedIdempotency: w.cfg.claimsKeys(), Successor: w.regionMoves.Successor, Retired: w.regionMoves.Retired,
 		Authorities: w.authorities.system,
 		Changed:     w.pool.registry.RegionsChanged, WrapTransport: w.telemetry.tracer.PeerTransport("hop"), Logger: w.deps.Logger, Registerer: w.deps.Registry,
@@ -171,7 +172,7 @@ func (w *peerWiring) addFailover() (err error) {
 	}
 	w.failover, err = failover.New(failover.Config{
 		Region: w.cfg.Regions.Self, NodeID: w.cfg.memberID(), Mode: w.cfg.Regions.Failover, Takeover: seconds(w.cfg.Replication.TakeoverSeconds),
-		QueuedTTL: w.cfg.QueuedTTL(), CompletedTTL: w.cfg.CompletedTTL(), SharedKeys: w.cfg.claimsKeys(),
+		QueuedTTL: w.cfg.QueuedTTL(), KeyTTL: w.cfg.keyRetention(), CompletedTTL: w.cfg.CompletedTTL(), SharedKeys: w.cfg.claimsKeys(),
 		Records: w.regionMoves, Router: w.regions, Store: w.storage.store, Copies: w.storage.replicator, Cluster: w.cluster, Keys: w.keys,
 		Order: w.jobs.order, Census: &w.census, Backlog: w.jobs.backlog,
 		Taker: w.taker, Holds: w.jobs.holds, Scheduler: w.jobs.scheduler,

@@ -104,7 +104,7 @@ func (w *routeWiring) viaHolder(rw http.ResponseWriter, r *http.Request, q *job.
 	if q.Attached {
 		return w.peers.cluster.ViaOrphan(rw, r, q, w.peerWait(q, maxWait))
 	}
-	return w.peers.cluster.ViaMember(rw, r, q, w.peerWait(q, maxWait), w.peers.keys.Holder(r.Context(), q.Key()))
+	return w.peers.cluster.ViaMember(rw, r, q, w.peerWait(q, maxWait), w.peers.keys.Holder(r.Context(), q))
 }
 
 // peerWait returns how long a peer may keep a request waiting: for hold_while_down, for maxWait and for one attempt.

@@ -183,8 +183,12 @@ func (c *call) tour(ctx context.Context, t *tour.Tour) (*Response, error) {
 	switch t.Result() {
 	case tour.Served:
 		if resp.fromTarget {
+			ttl := cfg.CompletedPinTTL
+			if resp.exchange.StatusCode/100 == 2 {
+				ttl = max(ttl, cfg.SucceededPinTTL)
+			}
 			// If this write fails, the pin only lasts longer than it must.
-			_ = cfg.Pins.Pin(ctx, c.job.KeyHash, region, time.Now().Add(cfg.CompletedPinTTL))
+			_ = cfg.Pins.Pin(ctx, c.job.KeyHash, region, time.Now().Add(ttl))
 		}
 		c.rt.metrics.redirect(tour.Served)
 		return resp, nil

@@ -67,6 +67,8 @@ type Config struct {
 	// PinTTL is how long a key stays pinned while its job may be unfinished. The default is 26 h. CompletedPinTTL replaces
 	// it once the target's response has arrived. The default is 30 min.
 	PinTTL, CompletedPinTTL time.Duration
+	// SucceededPinTTL replaces CompletedPinTTL after a 2xx, if it is longer.
+	SucceededPinTTL time.Duration
 
 	// Logger and Registerer may be nil.
 	Logger     *slog.Logger

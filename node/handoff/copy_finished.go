@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -130,7 +131,14 @@ func (c *copier) send(ctx context.Context, peer Peer, jobs []store.Handed) (rest
 	out, err := c.post(ctx, peer, jobs)
 	switch {
 	case out == responded:
-		c.copied.Add(int64(len(jobs)))
+		if c.copied.Add(int64(len(jobs))); g.Copied != nil {
+			g.Copied(jobs)
+		}
+	case errors.Is(err, errKeepsNoHistory):
+		recent := slices.DeleteFunc(slices.Clone(jobs), isHistory)
+		if c.skipped.Add(int64(len(jobs) - len(recent))); len(recent) > 0 {
+			return c.send(ctx, peer, recent)
+		}
 	case out == invalidBatch && len(jobs) > 1:
 		half := len(jobs) / 2
 		return append(c.send(ctx, peer, jobs[:half:half]), c.send(ctx, peer, jobs[half:])...)

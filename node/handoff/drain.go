@@ -34,7 +34,11 @@ func (g *Giver) Drain(ctx context.Context, settled <-chan struct{}) (Report, err
 	}
 	copying.Wait()
 	if recovered := r.Handed > 0 && ctx.Err() == nil; !stalled || recovered {
-		copied = max(copied, g.CopyFinished(ctx))
+		again := g.CopyFinished(ctx)
+		if g.Copied != nil { // Finished then skips the confirmed jobs
+			again += copied
+		}
+		copied = max(copied, again)
 	}
 	r.Copied = copied
 	return r, err

@@ -45,6 +45,8 @@ type GiverConfig struct {
 	Unfinished func(ctx context.Context) iter.Seq2[store.Handed, error]
 	// Finished iterates over copies of the jobs that have no work left and have not expired. With nil, Drain copies none.
 	Finished func(ctx context.Context) iter.Seq2[store.Handed, error]
+	// Copied is called, possibly concurrently, with the finished jobs that a peer has confirmed. It may be nil.
+	Copied func([]store.Handed)
 	// Payload reads the whole result of such a job. With nil, a copy has only the start of its result.
 	Payload func(ctx context.Context, id job.ID) ([]byte, error)
 	// Recipient is required with Finished. It is like Peers.Owner, but never takes a tenant away from a peer in tried.

@@ -1,6 +1,8 @@
 package handoff_test
 
 import (
+	"context"
+	"iter"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -20,7 +22,7 @@ import (
 // olderPeer rejects a batch as a release would that lacked a field.
 type olderPeer struct {
 	*world
-	hasField func(*job.Job) bool
+	hasField func(store.Handed) bool
 }
 
 func (w olderPeer) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -33,7 +35,7 @@ func (w olderPeer) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	for _, h := range batch.Work {
-		if w.hasField(h.Job) {
+		if w.hasField(h) {
 			got := httptest.NewRecorder()
 			http.Error(got, `{"error":"the batch cannot be read: cbor: found unknown field at map element index 7"}`, http.StatusBadRequest)
 			return got.Result(), nil
@@ -53,7 +55,7 @@ func TestJobWithAnUnknownFieldStaysWholeAndTheOthersMoveWhole(t *testing.T) {
 		}
 		a.add("u", 9)
 		var log strings.Builder
-		a.giver.Transport = olderPeer{w, func(j *job.Job) bool { return j.Request.Cost != 0 }}
+		a.giver.Transport = olderPeer{w, func(h store.Handed) bool { return h.Job.Request.Cost != 0 }}
 		a.giver.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		w.want(a.drain(time.Minute), handoff.Report{Handed: 10, Left: 1})
 		for id, j := range map[string]*job.Job{"a": costly, "b": urgent} {
@@ -94,7 +96,7 @@ func TestUsersJobLosesPublicOnlyOnlyAtV0120(t *testing.T) {
 			j.Request.PublicOnly = true
 			_, err := a.Insert(t.Context(), j, store.Default)
 			a.ok(err)
-			a.giver.Transport = olderPeer{w, func(j *job.Job) bool { return isOlder && j.Request.PublicOnly }}
+			a.giver.Transport = olderPeer{w, func(h store.Handed) bool { return isOlder && h.Job.Request.PublicOnly }}
 			w.want(a.drain(time.Minute), handoff.Report{Handed: 1})
 			got, err := w.nodes["b"].Get(t.Context(), j.ID)
 			a.ok(err)
@@ -112,7 +114,23 @@ func TestHeldJobDoesNotMoveToAPeerThatCannotCheckIt(t *testing.T) {
 		_, err := a.Insert(t.Context(), held, store.Default)
 		a.ok(err)
 		a.add("u", 3)
-		a.giver.Transport = olderPeer{w, func(j *job.Job) bool { return j.OrderHeld }}
+		a.giver.Transport = olderPeer{w, func(h store.Handed) bool { return h.Job.OrderHeld }}
 		w.want(a.drain(time.Minute), handoff.Report{Handed: 3, Left: 1})
+	})
+}
+
+func TestV0120GetsFinishedJobsOnlyWithinTheirMinimumRetention(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		w, b, _ := copyWorld(t)
+		recent, old := w.finished("u"), w.finished("u")
+		recent.State.HistoryFrom = time.Now().Add(time.Minute).UnixMilli()
+		old.State.HistoryFrom = time.Now().UnixMilli()
+		g := w.nodes["a"].giver
+		g.Transport = olderPeer{w, func(h store.Handed) bool { return h.State.ExpiresAt > recent.State.HistoryFrom }}
+		g.Finished = func(context.Context) iter.Seq2[store.Handed, error] {
+			return func(yield func(store.Handed, error) bool) { _ = yield(old, nil) && yield(recent, nil) }
+		}
+		w.want(w.nodes["a"].drain(time.Minute), handoff.Report{Copied: 1})
+		w.want(b.ids[recent.Job.ID], true)
 	})
 }

@@ -3,6 +3,7 @@ package handoff
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -71,6 +72,8 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 	text, err := io.ReadAll(io.LimitReader(got.Body, maxResponseBytes))
 	lacksField := got.StatusCode == http.StatusBadRequest && bytes.Contains(text, []byte("unknown field"))
 	switch {
+	case lacksField && slices.ContainsFunc(work, isHistory):
+		return nil, invalidBatch, errKeepsNoHistory
 	case lacksField && slices.ContainsFunc(work, hasOptionalField):
 		return g.post(ctx, peer, path, withoutOptionalFields(work))
 	case lacksField:
@@ -90,8 +93,17 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 // needsCheck reports whether a job may be a repeat that has yet to run. v0.12.0 would run it, and so must reject it.
 func needsCheck(h store.Handed) bool { return h.Snapshot().MayBeRepeat() && h.Line() == job.Calls }
 
+// errKeepsNoHistory means that a batch has jobs which v0.12.0 would have deleted by now.
+var errKeepsNoHistory = errors.New("the peer keeps no history")
+
+// isHistory reports whether a job is finished and beyond its minimum retention.
+func isHistory(h store.Handed) bool {
+	return h.Finished() && h.State.HistoryFrom != 0 && h.State.HistoryFrom <= time.Now().UnixMilli()
+}
+
 func hasOptionalField(h store.Handed) bool {
-	return h.Job.Request.PublicOnly || h.Job.OrderHeld && !needsCheck(h)
+	hasHistory := h.State.HistoryFrom != 0 || h.State.KeyUntil != 0 || h.State.KeyLapsed
+	return hasHistory || h.Job.Request.PublicOnly || h.Job.OrderHeld && !needsCheck(h)
 }
 
 // withoutOptionalFields returns a batch for v0.12.0, which rejects those fields. Without PublicOnly, the jobs have the
@@ -102,6 +114,7 @@ func withoutOptionalFields(work []store.Handed) []store.Handed {
 		work[i].Job = new(*h.Job)
 		work[i].Job.Request.PublicOnly = false
 		work[i].Job.OrderHeld = needsCheck(h)
+		work[i].State = h.State.WithoutHistory()
 	}
 	return work
 }

@@ -116,6 +116,8 @@ func (r *Region) recordOf(s job.Snapshot, err error) (record, bool) {
 		return record{}, false
 	case s.Job.Voided(s.State):
 		return r.voidRecord(s.Job)
+	case s.State.HistoryFrom != 0 && s.KeyHold(time.Now().UnixMilli()) != job.KeyHeld: // as after a late redelivery
+		return record{}, false
 	case s.State.Phase().Ended():
 		rec, ok := r.endedRecord(s, nil)
 		rec.resynced = s.Job.ID

@@ -75,7 +75,8 @@ func (n *Node) Shutdown(grace time.Duration) error {
 	features := runPhase(plan.features, log, n.stopSteps(plan.features)...)
 	late := runPhase(plan.late, log, step{"late attempts", n.queues.Wait})
 	store := runPhase(plan.store, log, step{"store", n.Close})
-	log.Info("stopped", "left_on_disk", left)
+	finished := n.Handoff.FinishedLeft()
+	log.Info("stopped", "left_on_disk", left+finished, "of_those_finished", finished)
 	return errors.Join(aborted, servers, features, late, store)
 }
 

@@ -105,9 +105,10 @@ func ForAdoption(ctx context.Context, local store.Jobs, h store.Handed, startedA
 			h.Webhook = job.Webhook{State: job.WebhookPending}
 		}
 	}
-	if !h.Finished() && h.Job.RedriveOf.IsZero() {
+	if !h.Finished() && h.Job.RedriveOf.IsZero() && !h.State.KeyLapsed {
 		// The key was accepted again meanwhile. Both jobs were acknowledged, so both are kept. A rerun needs no key.
-		if rival, err := local.Find(ctx, h.Job.Request.Key().Hash()); err == nil && rival.ID != h.Job.ID {
+		rival, err := local.Find(ctx, h.Job.Request.Key().Hash())
+		if err == nil && rival.ID != h.Job.ID && rival.Blocks(h.Job.Request.Payload()) {
 			here, err := local.Get(ctx, rival.ID)
 			givesWay := err == nil && (here.GivesWayTo(h.Snapshot()) || h.Snapshot().GivesWayTo(here))
 			if !givesWay { // a held job and its original must not both run

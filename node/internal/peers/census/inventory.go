@@ -14,32 +14,31 @@ import (
 // InventoryTimeout is how long a stopping node looks for the results or transcripts that it keeps.
 const InventoryTimeout = 250 * time.Millisecond
 
-type finishedJobs interface {
-	Finished(context.Context) iter.Seq2[store.Handed, error]
-}
+// historyWait is how long a node that has stopped with older jobs counts as having them. It may never return, and
+// lookups and lists must not fail for the days that those jobs are kept.
+const historyWait = time.Minute
 
-// ResultsUntil returns when the finished jobs in a store expire, in Unix ms. batches covers only
-// the records of batches and files among them. s is nil if the store cannot list them.
-func ResultsUntil(ctx context.Context, s finishedJobs) (jobs, batches int64) {
+// ResultsUntil returns until when a stopping node counts as having finished jobs, in Unix ms: for their minimum
+// retention. batches covers only the records of batches and files among them.
+func ResultsUntil(ctx context.Context, digests func(context.Context) iter.Seq2[store.Digest, error]) (jobs, batches int64) {
 	ctx, cancel := context.WithTimeout(ctx, InventoryTimeout)
 	defer cancel()
 	type expiries struct{ jobs, batches int64 }
 	var until atomic.Pointer[expiries]
 	until.Store(&expiries{math.MaxInt64, math.MaxInt64}) // unless the store shows otherwise in time
-	if s != nil {
-		chans.Await(ctx, chans.Go(func() {
-			var last expiries
-			for h, err := range s.Finished(ctx) {
-				if err != nil {
-					return
-				}
-				if last.jobs = max(last.jobs, h.State.ExpiresAt); h.Job.IsRecord() {
-					last.batches = max(last.batches, h.State.ExpiresAt)
-				}
+	chans.Await(ctx, chans.Go(func() {
+		var last expiries
+		restarted := time.Now().Add(historyWait).UnixMilli()
+		for d, err := range digests(ctx) {
+			if err != nil {
+				return
 			}
-			until.Store(&last)
-		}))
-	}
+			if last.jobs = max(last.jobs, d.MinExpiry, min(d.ExpiresAt, restarted)); d.IsRecord {
+				last.batches = max(last.batches, d.ExpiresAt)
+			}
+		}
+		until.Store(&last)
+	}))
 	found := until.Load()
 	return found.jobs, found.batches
 }

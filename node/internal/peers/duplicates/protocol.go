@@ -193,6 +193,9 @@ func (s *Service) otherWithKey(ctx context.Context, c candidate) (job.Snapshot, 
 		return job.Snapshot{}, err
 	}
 	found, err := s.Store.Get(ctx, holder.ID)
+	if holder.OnlyRepeats {
+		c.Order = job.OrderHash{} // another payload is a new job
+	}
 	if err == nil && (holder.ID == c.ID || !c.matches(found.Job)) {
 		err = store.ErrNotFound
 	}
@@ -263,7 +266,7 @@ func (s *Service) serveState(w http.ResponseWriter, r *http.Request) {
 		httpjson.Error(w, http.StatusNotFound, err.Error())
 		return
 	}
-	cborcodec.Respond(w, found.State)
+	cborcodec.Respond(w, found.State.WithoutHistory()) // v0.12.0 holds a key until the expiry
 }
 
 func (s *Service) servePayload(w http.ResponseWriter, r *http.Request) {

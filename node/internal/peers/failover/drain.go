@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -50,7 +50,7 @@ func (s *Service) RegionFor(ctx context.Context, q *job.Request) string {
 	if !r.Drained || !slices.Contains(s.nearest(), r.To) || s.drainObstacle(ctx, r, needsOf(q), q.Target()) != "" {
 		return ""
 	}
-	if found, err := s.serveKey(ctx, q.Key()); found != nil || err != nil {
+	if found, err := s.serveKey(ctx, keyQuery{q.Key(), q.Payload()}); found != nil || err != nil {
 		return ""
 	}
 	return r.To
@@ -73,8 +73,8 @@ func (s *Service) drainObstacle(ctx context.Context, r record, n needs, target s
 type drain struct {
 	*Service
 	record
-	since  time.Time
-	copied map[job.ID]bool // the finished jobs that the destination has
+	since    time.Time
+	finished *membership.FinishedJobs // tracks the copies at the destination
 }
 
 // drainLoop empties the node for as long as its region is drained. It also stores the records, because both may wait for the disk.
@@ -85,7 +85,7 @@ func (s *Service) drainLoop(ctx context.Context) {
 		s.logFailure(ctx, errors.Join(s.Records.save(ctx), s.Records.origins.save(ctx, s.Records.store)))
 		s.chooseDestination(ctx)
 		if r := s.Records.of(s.Region); r.CommandAt != d.CommandAt || r.To != d.To {
-			d = drain{Service: s, record: r, since: time.Now()}
+			d = drain{Service: s, record: r, since: time.Now(), finished: &membership.FinishedJobs{Store: s.Store}}
 			s.setHandingOff(r.Drained && r.To != "")
 		}
 		if !d.record.Drained || time.Since(d.since) < spreadTime {
@@ -224,14 +224,10 @@ func (d *drain) countLeft(ctx context.Context, p *progress) error {
 }
 
 // copyResults copies the finished jobs that no earlier pass has, and returns their number.
-func (d *drain) copyResults(ctx context.Context, to destination, p *progress) (copied int, readErr error) {
-	results, ok := d.Store.(interface {
-		Finished(ctx context.Context) iter.Seq2[store.Handed, error]
-	})
-	if !ok {
+func (d *drain) copyResults(ctx context.Context, to destination, p *progress) (copied int, err error) {
+	if _, ok := d.Store.(membership.FinishedJobStore); !ok {
 		return 0, nil
 	}
-	found, fresh := make(map[job.ID]bool), 0
 	giver, err := d.newGiver()
 	if err != nil {
 		return 0, err
@@ -239,24 +235,11 @@ func (d *drain) copyResults(ctx context.Context, to destination, p *progress) (c
 	giver.Recipient = func(_ context.Context, j *job.Job, tried []string) (handoff.Peer, bool) {
 		return d.peerFor(to, j, tried)
 	}
-	giver.Finished = func(context.Context) iter.Seq2[store.Handed, error] {
-		return func(yield func(store.Handed, error) bool) {
-			sending := len(to.members) > 0
-			for h, err := range results.Finished(ctx) {
-				if readErr = err; err != nil {
-					return
-				}
-				if found[h.Job.ID] = true; !d.copied[h.Job.ID] {
-					fresh++
-					sending = sending && yield(h, nil)
-				}
-			}
-		}
+	giver.Finished = d.finished.Next
+	giver.Copied = d.finished.Confirm
+	if len(to.members) > 0 {
+		copied = giver.CopyFinished(ctx)
 	}
-	copied = giver.CopyFinished(ctx)
-	if p.Results = fresh - copied; p.Results > 0 {
-		return 0, readErr
-	}
-	d.copied = found
-	return copied, readErr
+	p.Results, _, err = d.finished.Left(ctx)
+	return copied, err
 }

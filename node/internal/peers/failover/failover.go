@@ -44,10 +44,11 @@ type Config struct {
 	Mode string
 	// Takeover is how long the region must be gone before its jobs leave.
 	Takeover time.Duration
-	// QueuedTTL and CompletedTTL are how long order keys and idempotency keys are searched for in other regions after a move.
-	QueuedTTL, CompletedTTL time.Duration
-	SharedKeys              bool // shared idempotency is on
-	Allowed                 Domains
+	// QueuedTTL and KeyTTL are how long order keys and idempotency keys are searched for in other regions after a move.
+	// After CompletedTTL, that covers only the idempotency keys that those regions had by then.
+	QueuedTTL, KeyTTL, CompletedTTL time.Duration
+	SharedKeys                      bool // shared idempotency is on
+	Allowed                         Domains
 
 	Records *Records
 	Census  *census.Table
@@ -98,6 +99,7 @@ type Service struct {
 	doubts     chan struct{} // signalled when a handoff has left jobs in doubt
 	answers    expiring[question, answer]
 	localKeys  expiring[job.OrderHash, struct{}] // the order keys that no other region has
+	movedKeys  sync.Map                          // the keylookup.KeyFilter of each region that has received jobs
 	held       heldJobs
 	leaving    heldJobs     // those of HoldForDrain
 	handingOff atomic.Bool  // the region is drained, and its destination accepts jobs
@@ -131,6 +133,7 @@ func (s *Service) Routes() []mux.Route {
 		peerRoute(orderPath, s.serveOrder),
 		peerRoute(orderChangesPath, s.serveOrderChanges),
 		peerRoute(keyPath, s.serveKey),
+		peerRoute(keyFilterPath, s.serveKeyFilter),
 		peerRoute(takeoverPath, s.serveTakeover),
 		{Pattern: "POST " + relayPath + "{node}/{path...}", Access: mux.Peer, Handler: OnlyPeers(s.serveHandoff)},
 	}
@@ -145,6 +148,7 @@ func (s *Service) Run(ctx, stopping context.Context) error {
 	defer context.AfterFunc(stopping, cancel)()
 	running.Go(func() { s.exchangeLoop(ctx) })
 	running.Go(func() { s.drainLoop(moving) })
+	running.Go(func() { ctxtime.Every(ctx, repeatInterval, s.fetchMovedKeys) })
 	if s.Copies != nil {
 		running.Go(func() { s.policyLoop(ctx) })
 		running.Go(func() { s.takeoverLoop(moving) })

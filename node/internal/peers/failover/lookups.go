@@ -71,35 +71,49 @@ func (s *Service) findKey(ctx context.Context, q *job.Request) *intake.Remote {
 	if q.BatchLine != nil { // a batch moves only after its lines
 		return nil
 	}
-	found, _ := inRegions(s.regionsForKeys(), func(region string) (*keylookup.Found, error) {
-		if copied := s.findCopy(ctx, region, q.Key()); copied != nil {
+	regions := s.regionsForKey(q.Key())
+	if len(regions) == 0 {
+		return nil
+	}
+	query := keyQuery{q.Key(), q.Payload()}
+	found, _ := inRegions(regions, func(region string) (*keylookup.Found, error) {
+		if copied := s.findCopy(ctx, region, query); copied != nil {
 			return copied, nil
 		}
-		return ask[*keylookup.Found](ctx, s.regions(), region, keyPath, q.Key())
+		return ask[*keylookup.Found](ctx, s.regions(), region, keyPath, query)
 	})
 	return cmp.Or(found...).For(q)
 }
 
-// findCopy returns the job with an idempotency key among a region's copies, or nil.
-func (s *Service) findCopy(ctx context.Context, region string, key job.Key) *keylookup.Found {
+// keyQuery asks for the job of which a request is a duplicate. v0.12.0 sends no payload, so it gets no job that holds
+// its key only for repeats.
+type keyQuery struct {
+	job.Key
+	Payload job.PayloadHash
+}
+
+// findCopy returns the job of a query among a region's copies, or nil.
+func (s *Service) findCopy(ctx context.Context, region string, q keyQuery) *keylookup.Found {
 	if s.hasValkey() {
-		if copied, _ := s.Copies.Region(region).Find(ctx, key.Hash()); copied.Job != nil {
-			return keylookup.Describe(copied)
+		copied, _ := s.Copies.Region(region).Find(ctx, q.Hash())
+		if found := keylookup.Describe(copied); found.Blocks(q.Payload) {
+			return found
 		}
 	}
 	return nil
 }
 
-func (s *Service) regionsForKeys() []string {
+func (s *Service) regionsForKey(key job.Key) []string {
 	failsOver := s.automatic() && s.hasValkey()
-	moved := !s.SharedKeys && s.Records.MovedWithin(s.CompletedTTL)
+	sharedStoreSuffices := s.SharedKeys && s.KeyTTL <= s.CompletedTTL
+	moved := !sharedStoreSuffices && s.Records.MovedWithin(s.KeyTTL)
 	if !failsOver && !moved {
 		return nil
 	}
 	all, silent := s.searchable()
 	return slices.DeleteFunc(all, func(region string) bool {
-		involved := moved && s.involved(region, s.CompletedTTL) || failsOver && slices.Contains(silent, region)
-		return !involved
+		mayHave := moved && s.involved(region, s.KeyTTL) && s.mayHaveMovedKey(region, key)
+		return !mayHave && (!failsOver || !slices.Contains(silent, region))
 	})
 }
 
@@ -113,20 +127,22 @@ func (s *Service) involved(region string, d time.Duration) bool {
 	return false
 }
 
-func (s *Service) serveKey(ctx context.Context, key job.Key) (*keylookup.Found, error) {
-	holder, err := store.FindKey(ctx, s.Store, key)
+func (s *Service) serveKey(ctx context.Context, q keyQuery) (*keylookup.Found, error) {
+	holder, err := store.FindKey(ctx, s.Store, q.Key)
 	var stored job.Snapshot
-	if err == nil {
+	if err == nil && !holder.Blocks(q.Payload) {
+		err = store.ErrNotFound
+	} else if err == nil {
 		stored, err = s.Store.Get(ctx, holder.ID)
 	}
 	switch {
 	case !errors.Is(err, store.ErrNotFound):
 		return keylookup.Describe(stored), err
 	case s.Keys != nil:
-		if found := s.Keys.OnPeers(ctx, key); found != nil {
+		if found := s.Keys.OnPeers(ctx, q.Key, q.Payload); found != nil {
 			return found, nil
 		}
-		return s.findCopy(ctx, s.Region, key), nil // of a dead member
+		return s.findCopy(ctx, s.Region, q), nil // of a dead member
 	}
 	return nil, nil //nolint:nilnil // no job has the key
 }

@@ -2,13 +2,11 @@ package idempotency
 
 import (
 	"context"
-	"iter"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/digests"
 )
 
 const (
@@ -20,14 +18,14 @@ const (
 
 // Resync writes the keys of all jobs with unfinished work to Valkey again. It makes one pass at the start, because the
 // previous process may have died before its writes arrived, and another whenever Valkey may have lost data. After a loss it
-// also writes the keys of the finished jobs. It returns when ctx ends.
+// also writes the keys of the finished jobs that are within their minimum retention. It returns when ctx ends.
 func (s *Shared) Resync(ctx context.Context) error {
 	var repaired int64 // the losses that a complete pass has made up for
 	resyncer{lost: s.Lost, publish: func(ctx context.Context) error {
 		losses := s.Losses()
 		err := s.Remind(ctx, s.snapshots(ctx, s.local.Left(ctx)))
 		if err == nil && losses > repaired {
-			err = s.Remind(ctx, s.finished(ctx))
+			err = s.Remind(ctx, s.snapshots(ctx, digests.Recent(ctx, s.local)))
 		}
 		if err == nil {
 			repaired = losses
@@ -35,23 +33,6 @@ func (s *Shared) Resync(ctx context.Context) error {
 		return err
 	}}.run(ctx)
 	return nil
-}
-
-// finished iterates over the jobs that have no work left, if the store can list them.
-func (s *Shared) finished(ctx context.Context) iter.Seq2[job.Snapshot, error] {
-	return func(yield func(job.Snapshot, error) bool) {
-		jobs, ok := s.local.(interface {
-			Finished(ctx context.Context) iter.Seq2[store.Handed, error]
-		})
-		if !ok {
-			return
-		}
-		for h, err := range jobs.Finished(ctx) {
-			if !yield(h.Snapshot(), err) {
-				return
-			}
-		}
-	}
 }
 
 // resyncer schedules the passes of Resync.

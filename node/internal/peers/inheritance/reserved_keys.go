@@ -33,7 +33,9 @@ func (h *Heir) reserve(ctx context.Context, page []store.Pair) error {
 	h.reserved.CompareAndSwap(nil, &reservations{make(map[job.KeyHash]bool), make(map[job.OrderHash]bool)})
 	r := h.reserved.Load()
 	for _, w := range work {
-		r.keys[w.Job.Request.Key().Hash()] = true
+		if w.Snapshot().KeyHold(time.Now().UnixMilli()) != job.KeyFree {
+			r.keys[w.Job.Request.Key().Hash()] = true
+		}
 		if w.Job.Request.Ordered() && !w.State.Phase().Ended() {
 			r.orders[w.Job.Request.OrderHash()] = true
 		}

@@ -68,11 +68,14 @@ func (p *peer) presence() presence {
 }
 
 // givenUp reports whether order keys no longer wait for a member.
-func (s *Service) givenUp(p *peer) bool {
+func (s *Service) givenUp(p *peer) bool { return p.presence().retired || s.gone(p) }
+
+// gone reports whether a member is absent, and no longer expected back.
+func (s *Service) gone(p *peer) bool {
 	at := p.presence()
 	mayReplicate := s.Copies != nil && (at.process.Replicates || !at.seen)
 	switch {
-	case at.retired, at.health >= silent && s.Released != nil && s.Released(p.id):
+	case at.health >= silent && s.Released != nil && s.Released(p.id):
 		return true
 	case at.health < silent, mayReplicate && s.Copies.Lists(p.id):
 		return false

@@ -58,12 +58,18 @@ type request struct {
 	ChangesFrom int64 `json:"changes_from,omitempty"`
 	// Retires means that the sender stops, and has no ordered jobs.
 	Retires bool `json:"retires,omitempty"`
+	// Leaves is a part of the argument of Service.Leave.
+	Leaves []uint64 `json:"leaves,omitzero"`
 }
 
 // response is the JSON body of the response to a lookup.
 type response struct {
 	// Job is the job that has the key, or nil.
 	Job *Found `json:"job,omitempty"`
+	// Repeat replaces Job if that has Found.OnlyRepeats, for which v0.12.0 would reject another payload.
+	Repeat *Found `json:"repeat,omitempty"`
+	// LeftBy is the ID of a member that may have stopped with the key's job. The sender may have started since.
+	LeftBy string `json:"left_by,omitempty"`
 	// Busy means that the node is accepting the key, or that its job may still be discarded.
 	Busy bool `json:"busy,omitempty"`
 	// Holder is the start time of the node's process if the node has jobs of the user, and 0 otherwise.
@@ -94,7 +100,7 @@ func (r *response) holds() bool {
 	if r.Order != nil {
 		return r.Order.First != nil
 	}
-	return r.Holder != 0 || r.Job != nil
+	return r.Holder != 0 || r.Job != nil || r.Repeat != nil
 }
 
 // ServeHTTP serves a peer's lookup.
@@ -117,6 +123,9 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		sender.addTenants(q.Tenants...)
 		sender.markSeen(q.Process)
 		sender.observe(q.Process, q.Clock, q.Retires)
+		if q.Leaves != nil {
+			s.addLeft(sender, q.Leaves)
+		}
 	}
 	asWitness := m
 	if q.WitnessFor != m.digest {
@@ -179,6 +188,10 @@ func (s *Service) lookUp(ctx context.Context, key job.Key, t tenant) (resp respo
 		resp.Busy = true
 	case err == nil:
 		resp.Job = &Found{ID: holder.ID, Status: found.State.Phase(), Payload: holder.Payload, Cancelled: found.State.Cancelled()}
+		if resp.Job.OnlyRepeats = holder.OnlyRepeats; holder.OnlyRepeats {
+			resp.Repeat = resp.Job
+			resp.Job = nil
+		}
 	case !errors.Is(err, store.ErrNotFound):
 		return resp, err
 	case !hasUser && key.Scope == job.ScopeUser && !s.summary.lacks(t):
@@ -191,6 +204,7 @@ func (s *Service) lookUp(ctx context.Context, key job.Key, t tenant) (resp respo
 	if hasUser {
 		resp.Holder = s.started
 	}
+	resp.LeftBy = s.leftBy(key)
 	resp.Draining = s.Draining() || s.Moving != nil && s.Moving() // either makes the sender look again
 	return resp, nil
 }

@@ -12,6 +12,7 @@
 package keylookup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,6 +68,8 @@ type Config struct {
 	Released func(id string) bool
 	// HasValkey means that Valkey can check the idempotency keys of a silent peer.
 	HasValkey bool
+	// InValkey returns the job that has a request's key in Valkey, or nil. It is required with HasValkey.
+	InValkey func(context.Context, *job.Request) *intake.Remote
 	// Draining reports whether the node is shutting down.
 	Draining func() bool
 	// Moving reports whether the node hands off jobs while it serves. It may be nil.
@@ -86,6 +89,7 @@ type Service struct {
 	groups       gather.Groups[groupKey, *question]
 	running      atomic.Pointer[context.Context] // see lifetime
 	ready        atomic.Bool                     // see Ready
+	left         sync.Map                        // the leftKeys of each stopped member, by its ID
 	isOverloaded func(due time.Time) bool        // a test replaces it, because nothing is late in virtual time
 
 	mu     sync.Mutex // guards the fields below
@@ -110,7 +114,7 @@ func New(c Config) *Service {
 func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, done func(), _ error) {
 	key := r.Key()
 	done = s.submissions.begin(key)
-	l := lookup{key: key, tenant: tenantOf(key), deadline: time.Now().Add(lookupTimeout)}
+	l := newLookup(key, r.Payload)
 	safe := liveness.KindOf(ctx) == liveness.Repeatable
 	l.hasFallback = safe || s.HasValkey
 	var got round
@@ -124,9 +128,17 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 		l.announce = true
 		got = s.ask(ctx, l, s.members().peers)
 	}
+	left := cmp.Or(s.leftBy(key), got.leftBy)
 	switch {
 	case got.job != nil:
 		return got.job.For(r), done, nil
+	case left != "" && !safe && !slices.ContainsFunc(got.responded, func(p *peer) bool { return p.id == left }):
+		if s.HasValkey { // it keeps a key only for the minimum time, so it cannot show that this one is free
+			if found := s.InValkey(ctx, r); found != nil {
+				return found, done, nil
+			}
+		}
+		return nil, done, unavailable(left + " has stopped with a job that has this idempotent_key, and is expected back")
 	case got.busy:
 		return nil, done, unavailable("another node is accepting a job with this idempotent_key")
 	case got.silent != "" && !safe:
@@ -136,24 +148,24 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 	return nil, done, nil
 }
 
-// Holder returns the ID of the peer that has the job of a key, or "".
-func (s *Service) Holder(ctx context.Context, key job.Key) string {
-	l := lookup{key: key, tenant: tenantOf(key), deadline: time.Now().Add(lookupTimeout)}
-	return s.ask(ctx, l, s.members().peers).holder
+// Holder returns the ID of the peer that has the job of which a request is a duplicate, or "".
+func (s *Service) Holder(ctx context.Context, r *job.Request) string {
+	return s.ask(ctx, newLookup(r.Key(), r.Payload), s.members().peers).holder
 }
 
-// MayHave reports whether this node has a job with a key, or may be storing one.
-func (s *Service) MayHave(ctx context.Context, key job.Key) bool {
-	if _, inProgress := s.submissions.has(key); inProgress {
+// MayHave reports whether this node has a job of which a request is a duplicate, or may be storing one.
+func (s *Service) MayHave(ctx context.Context, r *job.Request) bool {
+	if _, inProgress := s.submissions.has(r.Key()); inProgress {
 		return true
 	}
-	_, err := store.FindKey(ctx, s.Store, key)
-	return !errors.Is(err, store.ErrNotFound)
+	holder, err := store.FindKey(ctx, s.Store, r.Key())
+	return !errors.Is(err, store.ErrNotFound) && (err != nil || holder.Blocks(r.Payload()))
 }
 
 // lookup is the search for one key.
 type lookup struct {
 	key         job.Key
+	payload     func() job.PayloadHash
 	order       *OrderQuery // replaces key
 	tenant      tenant
 	deadline    time.Time
@@ -164,10 +176,15 @@ type lookup struct {
 	digest    uint64
 }
 
+func newLookup(key job.Key, payload func() job.PayloadHash) lookup {
+	return lookup{key: key, payload: payload, tenant: tenantOf(key), deadline: time.Now().Add(lookupTimeout)}
+}
+
 // round is the combined response of the peers.
 type round struct {
 	job        *Found
 	holder     string // the ID of the peer that has job
+	leftBy     string // see response.LeftBy
 	busy       bool
 	leaving    bool   // a peer is draining, or has just closed its port
 	silent     string // the ID of a peer that can hold the key and has not responded
@@ -183,6 +200,7 @@ func (r *round) merge(other round) {
 	}
 	r.busy, r.leaving = r.busy || other.busy, r.leaving || other.leaving
 	r.silent, r.incomplete = max(r.silent, other.silent), max(r.incomplete, other.incomplete)
+	r.leftBy = cmp.Or(r.leftBy, other.leftBy)
 	r.orders = append(r.orders, other.orders...)
 	r.responded, r.reports = append(r.responded, other.responded...), append(r.reports, other.reports...)
 }
@@ -243,6 +261,10 @@ func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.D
 		p.addTenants(l.tenant)
 	}
 	got := round{job: resp.Job, holder: p.id, busy: resp.Busy, leaving: resp.Draining, responded: []*peer{p}}
+	got.leftBy = resp.LeftBy
+	if resp.Repeat != nil && resp.Repeat.Blocks(l.payload()) {
+		got.job = resp.Repeat
+	}
 	if resp.Order != nil {
 		got.orders = []*orderReport{resp.Order}
 		if resp.Order.Incomplete {

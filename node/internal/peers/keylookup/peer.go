@@ -48,6 +48,8 @@ type peer struct {
 	takesGroups atomic.Bool
 	// hasOurSummary is set once the peer has fetched this process's summary.
 	hasOurSummary atomic.Bool
+	// servedAt is the start of the latest probe that found the peer running and not draining, in Unix ns.
+	servedAt atomic.Int64
 	// lastGroup is closed when the next group of lookups may be sent.
 	lastGroup atomic.Pointer[<-chan struct{}]
 

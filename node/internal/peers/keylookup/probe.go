@@ -39,6 +39,7 @@ func (s *Service) Run(ctx context.Context) error {
 	for range ctxtime.Rounds(ctx, retryInterval) {
 		s.summary.settle(time.Now())
 		m := s.members()
+		s.dropLeft()
 		for _, p := range m.peers {
 			if watched[p] == nil {
 				watch, stop := context.WithCancel(ctx)
@@ -116,6 +117,8 @@ func (s *Service) probe(ctx context.Context, p *peer) bool {
 	}
 	if o.health != responsive {
 		resp.Routes = &routeowner.Report{Unavailable: true, Unreachable: true}
+	} else if !resp.Draining {
+		p.servedAt.Store(began.UnixNano())
 	}
 	s.RouteOwners.Observe(p.id, resp.Routes)
 	valid := o.health == responsive && p.apply(resp.Summary, began, m)

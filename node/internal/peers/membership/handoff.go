@@ -1,10 +1,11 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"log/slog"
-	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,6 +38,10 @@ type HandoffConfig struct {
 	Admit func(bytes int64) error
 	// Announce is called with a peer's jobs before they are stored.
 	Announce func(ctx context.Context, jobs []store.Handed)
+	// Finished has the finished jobs of Store.
+	Finished *FinishedJobs
+	// LeaveKeys is keylookup.Service.Leave.
+	LeaveKeys func(ctx context.Context, keys []uint64)
 }
 
 // FinishedJobStore is a store that can export and import finished jobs. With other stores, only unfinished work is handed off.
@@ -56,12 +61,14 @@ type Handoff struct {
 	doubts     chan struct{} // signalled when a move has left jobs in doubt
 	stopResume chan struct{} // signalled by Drain
 	resumed    chan struct{} // closed when Resume has returned
-	// copiedBefore is a time in Unix ms before which no job has ended that Drain has not copied. The caller of Drain owns it.
-	copiedBefore int64
-	// toCopy counts the finished jobs that the current Drain must copy, once it has read all. missed is set if a Drain has left some.
-	toCopy    int
-	missed    bool
-	copiedAll atomic.Bool
+
+	finished  *FinishedJobs
+	leaveKeys func(context.Context, []uint64)
+	// announced holds the keys that the peers have from leaveKeys, sorted. The caller of Drain owns it.
+	announced []uint64
+	// finishedLeft counts the finished jobs that the last Drain has not copied.
+	finishedLeft atomic.Int64
+	copiedAll    atomic.Bool
 }
 
 // NewHandoff returns the Handoff of a cluster member.
@@ -79,8 +86,12 @@ func (c *Cluster) NewHandoff(cfg HandoffConfig) (*Handoff, error) {
 	}
 	h := &Handoff{rebalance: cfg.Rebalance, logger: c.cfg.Logger, stopResume: make(chan struct{}, 1), resumed: make(chan struct{})}
 	h.moves, h.doubts = moves{Agenda: cfg.Scheduler, Jobs: cfg.Store, successors: peers, mover: cfg.Mover}, make(chan struct{}, 1)
+	h.finished = cfg.Finished
+	h.leaveKeys = cfg.LeaveKeys
 	if s, ok := cfg.Store.(FinishedJobStore); ok {
-		send.Finished, receive.Copies = h.uncopied(s), announcingImporter{s, cfg.Announce}
+		send.Finished = h.finished.Next
+		send.Copied = h.finished.Confirm
+		receive.Copies = announcingImporter{s, cfg.Announce}
 	}
 	var err error
 	if h.sender, err = handoff.NewGiver(send); err != nil {
@@ -153,42 +164,54 @@ func (h *Handoff) Drain(ctx context.Context, settled <-chan struct{}, abort func
 	<-h.resumed
 	h.sender.Abort = abort
 	began := time.Now()
-	h.toCopy = math.MaxInt
 	h.copiedAll.Store(false)
+	announcing := chans.Go(func() { _, _, _ = h.announceLeft(ctx) }) // the second call reports an error
 	report, err := h.sender.Drain(ctx, settled)
-	h.missed = h.missed || report.Copied < h.toCopy
-	h.copiedAll.Store(!h.missed)
-	if err != nil {
+	<-announcing
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastReportTime)
+	defer cancel()
+	jobs, keys, unread := h.announceLeft(last)
+	h.copiedAll.Store(h.sender.Finished != nil && jobs == 0 && unread == nil)
+	if err = cmp.Or(err, unread); err != nil {
 		h.logger.Error("handoff failed", "error", err)
-	} else if ctx.Err() == nil {
-		h.copiedBefore = began.Add(-storeDelay).UnixMilli()
 	}
 	h.logger.Info("work handed over", "handed", report.Handed, "left", report.Left, "in_doubt", report.Doubt,
-		"finished_copied", report.Copied, "took", time.Since(began).String())
+		"finished_copied", report.Copied, "finished_left", jobs, "keys_left", keys, "took", time.Since(began).String())
+}
+
+// lastReportTime is how long Drain may take beyond its deadline to report what it has left.
+const lastReportTime = time.Second
+
+// announceLeft counts the finished jobs and idempotency keys that no peer has, and updates the peers' lists of those keys.
+func (h *Handoff) announceLeft(ctx context.Context) (jobs, keys int, _ error) {
+	if h.sender.Finished == nil {
+		return 0, 0, nil
+	}
+	jobs, left, err := h.finished.Left(ctx)
+	if keys = len(left); err != nil {
+		return jobs, keys, err
+	}
+	h.finishedLeft.Store(int64(jobs))
+	fresh := slices.DeleteFunc(left, func(key uint64) bool { _, found := slices.BinarySearch(h.announced, key); return found })
+	if len(fresh) > 0 || keys == 0 && len(h.announced) > 0 {
+		h.leaveKeys(ctx, fresh)
+	}
+	if h.announced = append(h.announced, fresh...); keys == 0 {
+		h.announced = nil
+	}
+	slices.Sort(h.announced)
+	return jobs, keys, nil
 }
 
 // CopiedAll reports whether Drain has copied all finished jobs to peers.
 func (h *Handoff) CopiedAll() bool { return h.copiedAll.Load() }
 
-// storeDelay is how long after its end a job may reach the store. The parts of a slow upload take the longest.
-const storeDelay = time.Minute
-
-// uncopied returns the iterator over the finished jobs that no earlier Drain has copied.
-func (h *Handoff) uncopied(s FinishedJobStore) func(context.Context) iter.Seq2[store.Handed, error] {
-	return func(ctx context.Context) iter.Seq2[store.Handed, error] {
-		return func(yield func(store.Handed, error) bool) {
-			count := 0
-			for finished, err := range s.Finished(ctx) {
-				if err == nil && finished.State.EndedAt < h.copiedBefore {
-					continue
-				}
-				if count++; !yield(finished, err) {
-					return
-				}
-			}
-			h.toCopy = count
-		}
+// FinishedLeft returns the number of finished jobs that Drain has not copied. h may be nil.
+func (h *Handoff) FinishedLeft() int {
+	if h == nil {
+		return 0
 	}
+	return int(h.finishedLeft.Load())
 }
 
 // successors finds the nodes that receive this node's jobs. It implements handoff.Peers.

@@ -55,6 +55,8 @@ type progress struct {
 	// Stamp identifies the write, and Moves is the version that it wrote. Copies of earlier releases lack both.
 	Stamp stamp `cbor:"4,keyasint"`
 	Moves int   `cbor:"5,keyasint,omitzero"`
+	// ExpiresAt is that of the job. State has the minimum there, because v0.12.0 holds the idempotency key until then.
+	ExpiresAt int64 `cbor:"6,keyasint,omitzero"`
 }
 
 // codec converts between jobs and copies. It is safe for concurrent use.
@@ -73,11 +75,13 @@ func (c codec) encode(op string, h store.Handed, s stamp) (w write, err error) {
 	now, j := time.Now().UnixMilli(), h.Job
 	w = write{op: op, id: j.ID, moves: j.Moves, keep: keepQueued, order: orderOf(j)}
 	if h.Finished() {
-		w.keep = max(1, h.State.ExpiresAt-now)
+		w.keep = max(1, h.State.MinExpiry()-now)
 	} else if h.Line() == job.Deliveries {
 		w.keep = keepDelivering
 	}
-	if w.state, err = c.marshal(j.ID, "state", &progress{State: h.State, Webhook: h.Webhook, At: now, Stamp: s, Moves: j.Moves}); err != nil {
+	p := progress{State: h.State, Webhook: h.Webhook, At: now, Stamp: s, Moves: j.Moves, ExpiresAt: h.State.ExpiresAt}
+	p.State.ExpiresAt = h.State.MinExpiry()
+	if w.state, err = c.marshal(j.ID, "state", &p); err != nil {
 		return w, err
 	}
 	if op == opSet {
@@ -86,7 +90,7 @@ func (c codec) encode(op string, h store.Handed, s stamp) (w write, err error) {
 		}
 		return w, nil
 	}
-	if j.RedriveOf.IsZero() {
+	if j.RedriveOf.IsZero() && h.Snapshot().KeyHold(now) == job.KeyHeld {
 		hash := j.Request.Key().Hash()
 		w.key = hex.EncodeToString(hash[:16])
 	}
@@ -164,6 +168,7 @@ func (c codec) decode(fields []string) (got jobCopy, err error) {
 	if got.Job.ID != id {
 		return got, errors.New("it belongs to another job")
 	}
+	p.State.ExpiresAt = max(p.State.ExpiresAt, p.ExpiresAt)
 	got.State, got.Webhook, got.progress, got.size = p.State, p.Webhook, p, len(fields[2])+len(fields[3])+len(fields[4])
 	if got.Job.Moves, err = strconv.Atoi(fields[1]); err == nil && fields[4] != "" {
 		got.Payload, err = c.open(id, "payload", []byte(fields[4]))

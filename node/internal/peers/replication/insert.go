@@ -136,7 +136,8 @@ func (r *Replicator) beginInsert(ctx context.Context, h store.Handed, decides bo
 		return nil, nil, err
 	}
 	if h.Job.RedriveOf.IsZero() { // a duplicate that has raced with the original must not get a copy
-		if holder, err := r.cfg.Local.Find(ctx, key); !errors.Is(err, store.ErrNotFound) {
+		holder, err := r.cfg.Local.Find(ctx, key)
+		if !errors.Is(err, store.ErrNotFound) && (err != nil || holder.Blocks(h.Job.Request.Payload())) {
 			unlock()
 			got, err := duplicateOf(holder, err)
 			return nil, got.Holder, err

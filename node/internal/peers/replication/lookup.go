@@ -16,6 +16,11 @@ func (r *Replicator) Get(ctx context.Context, id job.ID) (job.Snapshot, error) {
 	return r.readCopy(ctx, r.scripts.read, id.String())
 }
 
+// Find is Region.Find for the node's own group.
+func (r *Replicator) Find(ctx context.Context, key job.KeyHash) (job.Snapshot, error) {
+	return r.Region(r.cfg.Region).Find(ctx, key)
+}
+
 // Orphan returns a job from its copy if no running node has the job: its holder is gone, or has yet to adopt it.
 func (r *Replicator) Orphan(ctx context.Context, id job.ID) (job.Snapshot, bool) {
 	s, err := r.readCopy(ctx, r.scripts.read, id.String(), strconv.FormatInt(r.staleAfter(), 10))

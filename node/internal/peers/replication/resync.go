@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/digests"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -59,19 +60,9 @@ func (r *Replicator) copyUnfinished(ctx context.Context) error {
 	return err
 }
 
-// copyFinished updates the copies of all jobs without work left.
+// copyFinished updates the copies of the jobs without work left that are within their minimum retention.
 func (r *Replicator) copyFinished(ctx context.Context) error {
-	return r.updateAll(ctx, func(yield func(job.ID, error) bool) {
-		for h, err := range r.cfg.Local.Finished(ctx) {
-			if err != nil {
-				yield(job.ID{}, err)
-				return
-			}
-			if !yield(h.Job.ID, nil) {
-				return
-			}
-		}
-	}, new(atomic.Int64))
+	return r.updateAll(ctx, digests.Recent(ctx, r.cfg.Local), new(atomic.Int64))
 }
 
 // updateAll updates the copies of jobs in batches, and adds the size of each batch to sent.

@@ -232,6 +232,7 @@ local function update(op, id, moves, keep, key, job, state, payload, order)
   end
   -- A handoff leaves a finished job on two nodes, and either may be asked to deliver its webhook again.
   if foreign and version == oldVersion and not wins and not (wasFinished and keep == '-1') then return FOREIGN end
+  if keep == '1' and not holder then return OK end -- the job is beyond its minimum retention
   if op == 'set' and (old[4] ~= cipher or payload ~= '' and not old[6]) then return MISSING end
   if full and not holder then return FULL end
 

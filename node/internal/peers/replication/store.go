@@ -2,8 +2,10 @@ package replication
 
 import (
 	"context"
+	"iter"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/digests"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -23,6 +25,11 @@ func (r *Replicator) Store() *Store { return &Store{Local: r.cfg.Local, r: r} }
 // FindKey implements store.KeyFinder.
 func (s *Store) FindKey(ctx context.Context, key job.Key) (store.Holder, error) {
 	return store.FindKey(ctx, s.Local, key)
+}
+
+// Digests is digests.All for the local store.
+func (s *Store) Digests(ctx context.Context) iter.Seq2[store.Digest, error] {
+	return digests.All(ctx, s.Local)
 }
 
 // Insert implements store.Jobs.

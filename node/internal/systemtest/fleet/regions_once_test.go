@@ -168,3 +168,14 @@ func TestManyClientsWithOneKeyCauseOneRedirectedExecution(t *testing.T) {
 		}
 	})
 }
+
+func TestRepeatFollowsARedirectedKeyAfterItsMinimumRetention(t *testing.T) {
+	fixture.InRegions(t, fixture.ThreeRegions(), nil, func(t *testing.T, g *fixture.Regional) {
+		g.Respond(nodetest.Status(503), "ord")
+		g.Want(g.Proxy("ord", "POST", fixture.KeyForAMS), 200, "ams", "ams")
+		g.Respond(nodetest.Text("ord"), "ord")
+		time.Sleep(31 * time.Minute)
+		g.Want(g.Proxy("ord", "POST", fixture.KeyForAMS), 200, "ams", "")
+		g.WantAttempts("ord", "ams")
+	})
+}
