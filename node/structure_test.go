@@ -80,7 +80,7 @@ var layers = [][]string{
 	{"node/store", "node/events", "node/queue", "node/results", "node/drain", "node/client", "node/internal/telemetry",
 		"node/internal/routes/revocation", "node/internal/web/webrecords", "node/internal/limits/knownhosts", "node/internal/jobs/undelivered"},
 	{"node/dispatch", "node/intake", "node/agenda", "node/handoff", "node/webhook", "node/internal/routes/relay/sink",
-		"node/internal/routes/relay/buffers", "node/internal/jobs/resultroom", "node/internal/jobs/resultbody"},
+		"node/internal/routes/relay/buffers", "node/internal/jobs/resultroom", "node/internal/jobs/retention", "node/internal/jobs/resultbody"},
 	{"node/worker", "node/internal/models/isolation", "node/internal/jobs/payload", "node/internal/limits/pauses"},
 	{"node/proxy", "node/internal/routes", "node/internal/models/socketmeter", "node/internal/web/traffic", "node/internal/httpapi/auth",
 		"node/internal/httpapi/transcripts"},
