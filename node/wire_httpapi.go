@@ -75,6 +75,9 @@ func (w *apiWiring) build(context.Context) error {
 	if local, ok := w.storage.local.(store.Deleter); ok {
 		c.Delete = jobDeleter{local, w.storage, w.jobs}.delete
 	}
+	if w.storage.replicator != nil {
+		c.AbsentHolders = w.storage.replicator.AbsentHolders
+	}
 	for _, f := range w.features {
 		if f.Configure != nil {
 			f.Configure(&c)

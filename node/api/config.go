@@ -108,6 +108,8 @@ type Config struct {
 	// jobs to restore. Both are nil without replication.
 	CheckAbsent func(ctx context.Context, id job.ID) error
 	Unrestored  func() string
+	// AbsentHolders returns the former members whose jobs have only their copies. It is nil without replication.
+	AbsentHolders func() []string
 	// ConfirmCancelled returns a fault until a job's copy has its cancellation. It is nil without replication.
 	ConfirmCancelled func(ctx context.Context, j *job.Job) error
 	// Orphan returns a job from its copy while no running node has the job. TakeOver moves the jobs of a dead node to the other

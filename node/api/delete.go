@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -86,14 +85,19 @@ func (h *handler) deletePage(w http.ResponseWriter, r *http.Request, filter jobF
 			page.Deleted = append(page.Deleted, j.summary.JobID)
 		}
 	}
-	skipped := make(map[string]skippedNode)
-	for _, n := range slices.Concat(page.SkippedNodes, got.Skipped) {
-		skipped[n.NodeID] = n
-	}
-	page.SkippedNodes = slices.SortedFunc(maps.Values(skipped), func(a, b skippedNode) int {
-		return cmp.Compare(a.NodeID, b.NodeID)
-	})
+	page.SkippedNodes = h.withAbsentHolders(slices.Concat(page.SkippedNodes, got.Skipped))
 	return writeJSON(w, http.StatusOK, page)
+}
+
+// withAbsentHolders adds the nodes whose copies in Valkey no filter finds, and returns each node once.
+func (h *handler) withAbsentHolders(skipped []skippedNode) []skippedNode {
+	if h.AbsentHolders != nil {
+		for _, id := range h.AbsentHolders() {
+			skipped = append(skipped, skippedNode{id, "it is away, and its jobs in Valkey have not been taken over", true})
+		}
+	}
+	slices.SortStableFunc(skipped, func(a, b skippedNode) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	return slices.CompactFunc(skipped, func(a, b skippedNode) bool { return a.NodeID == b.NodeID })
 }
 
 // omitListed removes the jobs that a filter still selects, because a peer has listed its copy but not deleted it.

@@ -80,3 +80,14 @@ func TestJobStaysWhileItsValuesInValkeyCannotBeDeleted(t *testing.T) {
 		})
 	}
 }
+
+func TestDeletionNamesAStoppedNodeWhoseCopiesAreInValkey(t *testing.T) {
+	t.Parallel()
+	w := newValkeyFixture(t)
+	environ := append(replicates(), "AQUIFER_TAKEOVER_SECONDS=3600")
+	a := w.node("a", environ...)
+	w.finish(a, "u")
+	a.stop()
+	b := w.node("b", environ...)
+	until(t, `"node_id":"a"`, func() string { return b.do(http.MethodDelete, "/jobs?all=true", "").body })
+}
