@@ -31,7 +31,7 @@ func (w *peerWiring) addHandoff() (err error) {
 	if err != nil {
 		return err
 	}
-	w.register(feature{Name: "handoff", Routes: w.handoff.Routes(), Run: w.handoff.Resume})
+	w.register(feature{Name: "handoff", Routes: w.handoff.Routes(), Run: w.handoff.Resume, Drain: w.handoff.AnnounceKeys})
 	w.addReach()
 	return nil
 }

@@ -69,6 +69,9 @@ func (rt *Router) Route(w http.ResponseWriter, r *http.Request, j Job, local fun
 		resp, outcome := c.hop(tour.Hop{Region: pinned, Phase: tour.Commit}, untilLost)
 		switch {
 		case outcome == tour.Accepted:
+			if !unpinned { // the request may have become a new job, which holds the key for longer
+				_ = rt.cfg.Pins.Pin(context.WithoutCancel(r.Context()), j.KeyHash, pinned, rt.pinExpiry(resp))
+			}
 			rt.metrics.redirect(resultFollowed)
 			return resp, nil
 		case unpinned && (outcome == tour.Declined || outcome == tour.Unreachable):
@@ -78,6 +81,17 @@ func (rt *Router) Route(w http.ResponseWriter, r *http.Request, j Job, local fun
 		}
 		abandoned = pinned
 	}
+}
+
+// pinExpiry returns until when the job behind a region's response can hold its key.
+func (rt *Router) pinExpiry(resp *Response) time.Time {
+	switch {
+	case !resp.fromTarget:
+		return time.Now().Add(rt.cfg.PinTTL)
+	case resp.exchange.StatusCode/100 == 2:
+		return time.Now().Add(max(rt.cfg.CompletedPinTTL, rt.cfg.SucceededPinTTL))
+	}
+	return time.Now().Add(rt.cfg.CompletedPinTTL)
 }
 
 // Accept calls local for a hop from another region, unless this node has redirected the same key: then it returns
@@ -183,12 +197,8 @@ func (c *call) tour(ctx context.Context, t *tour.Tour) (*Response, error) {
 	switch t.Result() {
 	case tour.Served:
 		if resp.fromTarget {
-			ttl := cfg.CompletedPinTTL
-			if resp.exchange.StatusCode/100 == 2 {
-				ttl = max(ttl, cfg.SucceededPinTTL)
-			}
 			// If this write fails, the pin only lasts longer than it must.
-			_ = cfg.Pins.Pin(ctx, c.job.KeyHash, region, time.Now().Add(ttl))
+			_ = cfg.Pins.Pin(ctx, c.job.KeyHash, region, c.rt.pinExpiry(resp))
 		}
 		c.rt.metrics.redirect(tour.Served)
 		return resp, nil

@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"cmp"
 	"context"
 	"iter"
 	"log/slog"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/agenda"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/handoff"
@@ -64,8 +64,9 @@ type Handoff struct {
 
 	finished  *FinishedJobs
 	leaveKeys func(context.Context, []uint64)
-	// announced holds the keys that the peers have from leaveKeys, sorted. The caller of Drain owns it.
-	announced []uint64
+	// announced holds the keys that the peers have from leaveKeys, sorted. announcing guards it.
+	announced  []uint64
+	announcing sync.Mutex
 	// finishedLeft counts the finished jobs that the last Drain has not copied.
 	finishedLeft atomic.Int64
 	copiedAll    atomic.Bool
@@ -165,33 +166,44 @@ func (h *Handoff) Drain(ctx context.Context, settled <-chan struct{}, abort func
 	h.sender.Abort = abort
 	began := time.Now()
 	h.copiedAll.Store(false)
-	announcing := chans.Go(func() { _, _, _ = h.announceLeft(ctx) }) // the second call reports an error
 	report, err := h.sender.Drain(ctx, settled)
-	<-announcing
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastReportTime)
-	defer cancel()
-	jobs, keys, unread := h.announceLeft(last)
+	jobs, keys, unread := h.announceLeft(ctx)
+	h.finishedLeft.Store(int64(jobs))
 	h.copiedAll.Store(h.sender.Finished != nil && jobs == 0 && unread == nil)
-	if err = cmp.Or(err, unread); err != nil {
+	if err != nil {
 		h.logger.Error("handoff failed", "error", err)
+	} else if unread != nil {
+		h.finishedLeft.Store(max(int64(jobs), 1))
+		h.logger.Warn("could not count all finished jobs that stay on disk", "error", unread)
 	}
 	h.logger.Info("work handed over", "handed", report.Handed, "left", report.Left, "in_doubt", report.Doubt,
 		"finished_copied", report.Copied, "finished_left", jobs, "keys_left", keys, "took", time.Since(began).String())
 }
 
-// lastReportTime is how long Drain may take beyond its deadline to report what it has left.
-const lastReportTime = time.Second
+// AnnounceKeys starts to send the peers the idempotency keys of the finished jobs, in case Drain cannot copy them all.
+// The shutdown calls it first.
+func (h *Handoff) AnnounceKeys(ctx context.Context) (wait func()) {
+	done := chans.Go(func() { _, _, _ = h.announceLeft(ctx) }) // Drain reports an error
+	return func() { <-done }
+}
+
+// announceGrace is how long announceLeft goes on after its context has ended.
+const announceGrace = 400 * time.Millisecond
 
 // announceLeft counts the finished jobs and idempotency keys that no peer has, and updates the peers' lists of those keys.
-func (h *Handoff) announceLeft(ctx context.Context) (jobs, keys int, _ error) {
+func (h *Handoff) announceLeft(work context.Context) (jobs, keys int, _ error) {
 	if h.sender.Finished == nil {
 		return 0, 0, nil
 	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(work))
+	defer cancel()
+	defer context.AfterFunc(work, func() { ctxtime.Sleep(ctx, announceGrace); cancel() })()
+	h.announcing.Lock()
+	defer h.announcing.Unlock()
 	jobs, left, err := h.finished.Left(ctx)
 	if keys = len(left); err != nil {
 		return jobs, keys, err
 	}
-	h.finishedLeft.Store(int64(jobs))
 	fresh := slices.DeleteFunc(left, func(key uint64) bool { _, found := slices.BinarySearch(h.announced, key); return found })
 	if len(fresh) > 0 || keys == 0 && len(h.announced) > 0 {
 		h.leaveKeys(ctx, fresh)

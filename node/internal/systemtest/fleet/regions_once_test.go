@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
@@ -177,5 +178,18 @@ func TestRepeatFollowsARedirectedKeyAfterItsMinimumRetention(t *testing.T) {
 		time.Sleep(31 * time.Minute)
 		g.Want(g.Proxy("ord", "POST", fixture.KeyForAMS), 200, "ams", "")
 		g.WantAttempts("ord", "ams")
+	})
+}
+
+func TestRequestThatFollowsAPinRenewsIt(t *testing.T) {
+	shortKeys := func(c *node.Config) { c.CompletedTTLSeconds = 60 }
+	fixture.InRegions(t, fixture.ThreeRegions(), shortKeys, func(t *testing.T, g *fixture.Regional) {
+		g.Respond(nodetest.Status(503), "ord")
+		g.Want(g.Proxy("ord", "POST", fixture.KeyForAMS), 200, "ams", "ams")
+		g.Respond(nodetest.Text("ord"), "ord")
+		for range 2 {
+			time.Sleep(40 * time.Second)
+			g.Want(g.Proxy("ord", "POST", fixture.KeyForAMS), 200, "ams", "")
+		}
 	})
 }
