@@ -215,6 +215,9 @@ func (w *peerWiring) startReplication(ctx context.Context) error {
 		node.Owner, node.Peers, node.Announce = w.cluster.OwnerOfJob, w.cluster, w.keys.Announce
 		node.Census = &w.census
 	}
+	if w.returns != nil {
+		node.Deleted = w.returns.Deleted
+	}
 	return w.storage.replicator.Start(ctx, node)
 }
 

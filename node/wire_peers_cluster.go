@@ -19,6 +19,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/rebalance"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
@@ -35,6 +36,7 @@ type clusterParts struct {
 	duplicates *duplicates.Service
 	handoff    *membership.Handoff // nil without a peer secret
 	mover      *reach.Mover        // likewise
+	returns    *rebalance.Finished // likewise, and with a store that has no index
 }
 
 // members returns the members of the node's cluster, or nil without a cluster.
@@ -102,6 +104,7 @@ func (w *peerWiring) addCluster(ctx context.Context) error {
 		HasValkey: w.cfg.claimsKeys() || w.storage.replicator != nil, Logger: w.deps.Logger, Registerer: w.deps.Registry,
 		InValkey: w.findInValkey,
 	})
+	w.keys.Index, _ = w.storage.local.(keylookup.Index)
 	w.addMembership()
 	w.reloads.addDriftMonitor(w.cluster)
 	w.addLeases()

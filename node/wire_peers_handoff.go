@@ -33,7 +33,30 @@ func (w *peerWiring) addHandoff() (err error) {
 	}
 	w.register(feature{Name: "handoff", Routes: w.handoff.Routes(), Run: w.handoff.Resume, Drain: w.handoff.AnnounceKeys})
 	w.addReach()
+	w.addFinishedJobs(rebalancer.Enabled)
 	return nil
+}
+
+// addFinishedJobs registers the return of finished jobs to their owners.
+func (w *peerWiring) addFinishedJobs(enabled func() bool) {
+	local, ok := w.storage.local.(rebalance.LocalStore)
+	if !ok {
+		return
+	}
+	f := &rebalance.Finished{
+		Cluster: w.cluster, Store: w.storage.store, Local: local, Scheduler: w.jobs.scheduler, Enabled: enabled,
+		Send: w.handoff.SendFinished, Changed: func(context.Context, []job.ID) {}, Returned: w.keys.Rescan,
+		Logger: w.deps.Logger,
+	}
+	if w.storage.replicator != nil {
+		f.Changed = w.storage.replicator.Changed
+	}
+	w.returns = f
+	w.handoff.ImportWith(f)
+	w.register(feature{
+		Name: "finished jobs", Run: f.Run, Routes: f.Routes(),
+		Configure: func(c *api.Config) { c.Delete = jobDeleter{f, w.storage, w.jobs}.delete },
+	})
 }
 
 // addRebalancing registers the return of waiting work to its owners. The handoff runs it.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/valkey-io/valkey-go"
+
 	"github.com/aquifer-fleet/aquifer/cluster"
 )
 
@@ -51,6 +53,12 @@ func (v *View) Place(ctx context.Context, key string, rank func() []cluster.Memb
 	}
 	v.metrics.fallback.Inc()
 	return last, there && err != nil
+}
+
+// Assigned returns the ID of the member to which Valkey has assigned key, or "". Unlike Place, it neither makes nor
+// extends an assignment.
+func (v *View) Assigned(ctx context.Context, key string) (string, error) {
+	return run(ctx, v.store, v.store.assignedLua, "assignment:"+hashOf(key), nil, valkey.ValkeyResult.ToString)
 }
 
 // Doubt invalidates the cached owner of key, so that the next Place asks Valkey.

@@ -152,6 +152,12 @@ if best then return give(best, bestText) end
 return {''}
 `
 
+// assignedScript returns the ID of a tenant's owner, or "". It changes nothing.
+// KEYS: assignment. ARGV: prefix.
+const assignedScript = common + `
+return resolve(redis.call('GET', KEYS[1])) or ''
+`
+
 // renewScript extends an owner's assignments. With the flag set, it also reclaims tenants that have no owner.
 // KEYS: instances. ARGV: prefix, id, TTL in ms, flag 0 or 1, hashes.
 // Returns: 1 for each tenant that the owner keeps, else 0; an empty list if the owner has no heartbeat. An assignment key of the

@@ -26,7 +26,7 @@ type store struct {
 	tagged  bool     // the prefix has a hash tag
 	aliases []string // Config.Aliases
 
-	heartbeatLua, leaveLua, assignLua, renewLua, releaseLua *valkey.Lua
+	heartbeatLua, leaveLua, assignLua, assignedLua, renewLua, releaseLua *valkey.Lua
 }
 
 func newStore(c Config) *store {
@@ -36,6 +36,7 @@ func newStore(c Config) *store {
 		heartbeatLua: valkey.NewLuaScriptRetryable(heartbeatScript),
 		leaveLua:     valkey.NewLuaScriptRetryable(leaveScript),
 		assignLua:    valkey.NewLuaScriptRetryable(assignScript),
+		assignedLua:  valkey.NewLuaScriptRetryable(assignedScript),
 		renewLua:     valkey.NewLuaScriptRetryable(renewScript),
 		releaseLua:   valkey.NewLuaScriptRetryable(releaseScript),
 	}

@@ -11,13 +11,16 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// redrivenPath is where a node asks a peer which jobs the peer has redriven. After a handoff, several nodes have a copy of a finished
-// job, and a redrive marks only one of the copies.
+// redrivenPath is where a node asks a peer which jobs the peer has redriven or redelivered. That changes only one copy of
+// a finished job. There are several between an owner's return and that of its jobs, after a move between regions, and
+// while the owner runs v0.12.0.
 const redrivenPath = "/internal/jobs/redriven"
 
 // redrivenJobs is the response at redrivenPath.
 type redrivenJobs struct {
 	JobIDs []string `json:"job_ids"`
+	// Webhooks lists the jobs whose webhook is pending or delivered, by that state. v0.12.0 omits it.
+	Webhooks map[job.WebhookState][]string `json:"webhooks,omitzero"`
 }
 
 // redriven serves GET redrivenPath. It returns those of the comma-separated ids whose copy on this node has been redriven, or with a
@@ -37,7 +40,7 @@ func (h *handler) redriven(w http.ResponseWriter, r *http.Request) int {
 	if r.URL.Query().Has("scope") {
 		scope = fanout.Region
 	}
-	return writeJSON(w, http.StatusOK, redrivenJobs{h.redrivenIn(r.Context(), scope, ids)})
+	return writeJSON(w, http.StatusOK, h.redrivenIn(r.Context(), scope, ids))
 }
 
 // notRedriven returns those of at most maxLimit jobs that have not been redriven on any node.
@@ -46,22 +49,32 @@ func (h *handler) notRedriven(ctx context.Context, jobs []job.ID) []job.ID {
 	if h.regionsShareJobs() {
 		scope = fanout.Fleet
 	}
-	redriven := h.redrivenIn(ctx, scope, jobs)
+	redriven := h.redrivenIn(ctx, scope, jobs).JobIDs
 	return slices.DeleteFunc(slices.Clone(jobs), func(id job.ID) bool { return slices.Contains(redriven, id.String()) })
 }
 
-// redrivenIn returns the IDs of the jobs that a node in a scope has redriven. It skips a peer that does not respond, because a dead
-// node must not block the redrive.
-func (h *handler) redrivenIn(ctx context.Context, scope fanout.Scope, jobs []job.ID) (redriven []string) {
+// notRedelivered returns the jobs of a page, except those whose webhook is pending or delivered on another member. The
+// page may have selected a stale copy of them for the given state.
+func (h *handler) notRedelivered(ctx context.Context, page selection, state job.WebhookState) []selected {
+	if state == job.WebhookPending {
+		return page.jobs
+	}
+	others := h.redrivenIn(ctx, fanout.Region, page.ids()).Webhooks
+	delete(others, state)
+	changed := slices.Concat(others[job.WebhookPending], others[job.WebhookDelivered])
+	return slices.DeleteFunc(slices.Clone(page.jobs), func(j selected) bool { return slices.Contains(changed, j.summary.JobID) })
+}
+
+// redrivenIn returns the jobs that a node in a scope has redriven or redelivered. It skips a peer that does not respond,
+// because a dead node must not block the redrive. It reads its own store last, because a changed copy may be moving here.
+func (h *handler) redrivenIn(ctx context.Context, scope fanout.Scope, jobs []job.ID) redrivenJobs {
+	all := redrivenJobs{Webhooks: make(map[job.WebhookState][]string)}
 	if len(jobs) == 0 {
-		return nil
+		return all
 	}
 	ids := make([]string, len(jobs))
 	for i, id := range jobs {
 		ids[i] = id.String()
-		if s, err := h.Jobs.Get(ctx, id); err == nil && !s.State.RedrivenAs.IsZero() {
-			redriven = append(redriven, ids[i])
-		}
 	}
 	path := redrivenPath + "?ids=" + strings.Join(ids, ",")
 	result, _ := fanout.Ask(ctx, h.Peers, fanout.Request[redrivenJobs]{
@@ -69,7 +82,32 @@ func (h *handler) redrivenIn(ctx context.Context, scope fanout.Scope, jobs []job
 		Member: getJSON[redrivenJobs](h.members(), path), Region: getJSON[redrivenJobs](h.otherRegions(), path+"&scope=region"),
 	})
 	for _, found := range result.All() {
-		redriven = append(redriven, found.JobIDs...)
+		all.JobIDs = append(all.JobIDs, found.JobIDs...)
+		for state, ids := range found.Webhooks {
+			all.Webhooks[state] = append(all.Webhooks[state], ids...)
+		}
 	}
-	return redriven
+	for i, id := range jobs {
+		s, _ := h.Jobs.Get(ctx, id) // zero after an error
+		if !s.State.RedrivenAs.IsZero() {
+			all.JobIDs = append(all.JobIDs, ids[i])
+		}
+		if state := s.Webhook.State; state == job.WebhookPending || state == job.WebhookDelivered {
+			all.Webhooks[state] = append(all.Webhooks[state], ids[i])
+		}
+	}
+	return all
+}
+
+// jobLocker is an optional interface of a webhookControl.
+type jobLocker interface {
+	Lock(ctx context.Context, id job.ID) (unlock func())
+}
+
+// lockJob keeps a job from returning to its owner before its redrive has marked it.
+func (h *handler) lockJob(ctx context.Context, id job.ID) (unlock func()) {
+	if l, ok := h.Webhooks.(jobLocker); ok {
+		return l.Lock(ctx, id)
+	}
+	return func() {}
 }

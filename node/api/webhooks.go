@@ -46,7 +46,7 @@ func (h lookup) dropWebhook(w http.ResponseWriter, r *http.Request) int {
 }
 
 // checkWebhookState returns NotFound if a filter has selected the job for a state that its webhook does not have on this node. The
-// search then continues, because a handoff leaves a finished job on two nodes, and only one of them redelivers it.
+// search then continues, because two nodes may have the job, as redrivenPath explains, and only one of them redelivers it.
 func (h *handler) checkWebhookState(r *http.Request, id job.ID) error {
 	want := job.WebhookState(r.URL.Query().Get("webhook"))
 	if want == "" {
@@ -130,7 +130,7 @@ func (h *handler) redeliverPage(w http.ResponseWriter, r *http.Request, filter j
 	}
 	queued := []string{}
 	var oldest int64
-	for _, j := range found.jobs {
+	for _, j := range h.notRedelivered(r.Context(), found, filter.query.Webhook) {
 		o := h.actOnJob(r, j.id, "webhook/redrive?webhook="+string(filter.query.Webhook), d.redeliver)
 		switch missesHeaders := o.status == http.StatusConflict && !d.changes.Empty(); {
 		case o.status == http.StatusAccepted:

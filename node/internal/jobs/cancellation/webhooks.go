@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -122,6 +123,16 @@ func notRecorded(err error) error {
 		return nil
 	}
 	return fault.Wrap(fault.Unavailable, err, "the store cannot record the redelivery now")
+}
+
+// Lock keeps a job on this node until unlock. If ctx ends first, it locks nothing.
+func (w *Webhooks) Lock(ctx context.Context, id job.ID) (unlock func()) {
+	for !w.Scheduler.TryLock(id) {
+		if !ctxtime.Sleep(ctx, firstPause) {
+			return func() {}
+		}
+	}
+	return func() { w.Scheduler.Unlock(id) }
 }
 
 // change calls apply with a job until the result is not errChanging.

@@ -52,6 +52,8 @@ type Config struct {
 	SelfID string
 	Store  Store
 	Peers  Peers
+	// Index is the store without replication, or nil if it has no index.
+	Index Index
 	// RouteOwners supplies and receives the reports that probes carry.
 	RouteOwners *routeowner.Table
 	// Ordered is ordering.Sequencer.Part, or nil without order keys. Copies is nil without replication. Both may be set until Run.

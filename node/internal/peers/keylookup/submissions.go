@@ -1,6 +1,8 @@
 package keylookup
 
 import (
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -35,6 +37,13 @@ func decrement[K comparable](counts map[K]int, key K) {
 	if counts[key]--; counts[key] == 0 {
 		delete(counts, key)
 	}
+}
+
+// inProgress returns the keys of the submissions in progress.
+func (s *submissions) inProgress() []job.Key {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.keys))
 }
 
 // has reports whether a submission of the key's user, and one with the key itself, is in progress.

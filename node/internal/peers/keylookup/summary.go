@@ -2,13 +2,17 @@ package keylookup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"iter"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -18,7 +22,10 @@ const (
 	// The pause between two scans of the store is scanPauseFactor times as long as a scan, and at least minScanPause.
 	scanPauseFactor = 200
 	minScanPause    = time.Minute
-	scanPage        = 256
+	// After Rescan, two scans follow with these shorter pauses.
+	rescanPauseFactor = 20
+	minRescanPause    = 2 * lookupTimeout
+	scanPage          = 256
 )
 
 // cursor identifies a version of a node's summary.
@@ -37,10 +44,11 @@ type update struct {
 	Members uint64 `json:"members,omitempty"`
 }
 
-// summary is the set of tenants whose jobs this node can hold. A tenant enters it before its job is stored, and leaves it when a
-// scan finds no job.
+// summary is the set of tenants whose idempotency keys this node can hold. A tenant enters it before its job is stored,
+// and leaves it when a scan finds only jobs whose keys are free.
 type summary struct {
 	scanned chan struct{} // closed when the first scan ends
+	rescans atomic.Int32  // how many scans follow a short pause
 
 	mu      sync.Mutex // guards the fields below
 	tenants filter
@@ -148,13 +156,13 @@ func (s *summary) since(c cursor) *update {
 
 // rebuild replaces the summary with the tenants in the store. It keeps those that were used since the previous scan began, because
 // their jobs may be stored too late for this one.
-func (s *summary) rebuild(ctx context.Context, jobs Store) error {
+func (s *summary) rebuild(ctx context.Context, addStored func(context.Context, filter) error) error {
 	s.mu.Lock()
 	next := s.used
 	s.used = newFilter()
 	s.mu.Unlock()
 
-	err := addStored(ctx, jobs, next)
+	err := addStored(ctx, next)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,17 +183,71 @@ func (s *summary) rebuild(ctx context.Context, jobs Store) error {
 	return nil
 }
 
-// addStored adds the tenants of all stored jobs to f.
-func addStored(ctx context.Context, jobs Store, f filter) error {
+// Index is a store that can find the jobs which hold idempotency keys without reading the others.
+type Index interface {
+	store.Indexer
+	Left(ctx context.Context) iter.Seq2[job.ID, error]
+	Offers(ctx context.Context) iter.Seq2[store.Offered, error]
+}
+
+// addStored adds to f the tenants of the jobs that may hold a key, or are within their minimum retention. Package
+// duplicates also looks for the latter by ID. Each step finds the jobs that have left the previous one meanwhile.
+func (s *Service) addStored(ctx context.Context, f filter) error {
+	for _, key := range s.submissions.inProgress() {
+		f.add(tenantOf(key))
+	}
+	if s.Index == nil {
+		return addListed(ctx, s.Store, f)
+	}
+	before := addOffered(ctx, s.Index, f)
+	for id, err := range s.Index.Left(ctx) {
+		var found job.Snapshot
+		if err == nil {
+			found, err = s.Store.Get(ctx, id)
+		}
+		if err == nil {
+			addJob(f, found)
+		} else if !store.MovedOn(err) {
+			return err
+		}
+	}
+	after, now := addOffered(ctx, s.Index, f), time.Now().UnixMilli()
+	for d, err := range s.Index.Digests(ctx) {
+		if err != nil {
+			return err
+		}
+		if !d.Attached && (max(d.KeyUntil, d.MinExpiry) > now || d.Webhook == job.WebhookPending) {
+			f.add(tenant(d.Tenant))
+		}
+	}
+	return cmp.Or(before, after)
+}
+
+func addOffered(ctx context.Context, jobs Index, f filter) error {
+	for o, err := range jobs.Offers(ctx) {
+		if err != nil {
+			return err
+		}
+		addJob(f, o.Snapshot())
+	}
+	return nil
+}
+
+func addJob(f filter, s job.Snapshot) {
+	if !s.Job.Request.Attached {
+		f.add(appendTenants(make([]tenant, 0, 2), s.Job, &s.State)...)
+	}
+}
+
+// addListed adds the tenants of all jobs to f. A store without an index keeps no history.
+func addListed(ctx context.Context, jobs Store, f filter) error {
 	for q := (store.Query{Limit: scanPage}); ; {
 		page, err := jobs.List(ctx, q)
 		if err != nil {
 			return err
 		}
 		for _, found := range page.Jobs {
-			if !found.Job.Request.Attached {
-				f.add(appendTenants(make([]tenant, 0, 2), found.Job, &found.State)...)
-			}
+			addJob(f, found)
 		}
 		if q.Before = page.Next; q.Before.IsZero() {
 			return nil
@@ -193,13 +255,23 @@ func addStored(ctx context.Context, jobs Store, f filter) error {
 	}
 }
 
+// Rescan removes the tenants whose jobs have left the store from the summary, within about 20 s.
+func (s *Service) Rescan() { s.summary.rescans.Store(2) }
+
 // scan rebuilds the node's summary at the start, and then from time to time, until ctx ends.
 func (s *Service) scan(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
-		if err := s.summary.rebuild(ctx, s.Store); err != nil && ctx.Err() == nil {
+		if err := s.summary.rebuild(ctx, s.addStored); err != nil && ctx.Err() == nil {
 			s.Logger.WarnContext(ctx, "failed to list the tenants in the store", "error", err)
 		}
-		ctxtime.Sleep(ctx, max(minScanPause, scanPauseFactor*time.Since(began)))
+		took := time.Since(began)
+		due := time.Now().Add(max(minScanPause, scanPauseFactor*took))
+		for ctxtime.Sleep(ctx, max(minRescanPause, rescanPauseFactor*took)) && time.Now().Before(due) {
+			if s.summary.rescans.Load() > 0 {
+				s.summary.rescans.Add(-1)
+				break
+			}
+		}
 	}
 }

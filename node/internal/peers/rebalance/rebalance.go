@@ -21,6 +21,8 @@
 //
 // If a node fails in the middle of a move, two nodes run one user's jobs until the rest has moved. Jobs with an order
 // key keep their order even then.
+//
+// Finished jobs return too, and without those waits; see Finished.
 package rebalance
 
 import (

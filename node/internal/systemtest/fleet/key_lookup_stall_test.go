@@ -13,9 +13,11 @@ import (
 )
 
 // moveJobsToPeer submits a job in the owner's absence, so that the tenant's owner and the holder of its job differ.
+// Its pending webhook keeps it from returning for 12 s.
 func moveJobsToPeer(r *fixture.Cluster, tenant string) (sub client.Submission, id string) {
 	sub = r.Submission(fixture.User(tenant))
 	r.Nodes[0].Stop()
+	r.Receiver.Reply(nodetest.Status(503).With("Retry-After", "12"), nodetest.Status(200))
 	id = r.SubmitAt(r.Nodes[1], sub)
 	r.Nodes[0].Start()
 	<-time.After(10 * time.Second)
