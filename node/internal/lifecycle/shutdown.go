@@ -75,8 +75,7 @@ func (n *Node) Shutdown(grace time.Duration) error {
 	features := runPhase(plan.features, log, n.stopSteps(plan.features)...)
 	late := runPhase(plan.late, log, step{"late attempts", n.queues.Wait})
 	store := runPhase(plan.store, log, step{"store", n.Close})
-	finished := n.Handoff.FinishedLeft()
-	log.Info("stopped", "left_on_disk", left+finished, "of_those_finished", finished)
+	log.Info("stopped", "left_on_disk", left+n.Handoff.FinishedLeft(), "of_those_finished", n.Handoff.FinishedLeft())
 	return errors.Join(aborted, servers, features, late, store)
 }
 
