@@ -142,7 +142,8 @@ func (w *storageWiring) newHistory() (history *retention.History) {
 	}); ok {
 		w.history = w.cfg.history()
 		history = &retention.History{
-			Store: s, MinAge: defaultCompletedTTL, MaxCompleted: retention.MaxCompleted, Logger: w.deps.Logger,
+			Store: s, MinAge: defaultCompletedTTL, MaxCompleted: retention.MaxCompleted, Self: w.cfg.nodeTag(),
+			Logger: w.deps.Logger,
 		}
 	}
 	w.gauge("aquifer_history_jobs", "Finished jobs that are kept beyond their minimum retention.",

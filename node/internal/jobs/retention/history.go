@@ -28,8 +28,11 @@ const (
 type History struct {
 	Store store.Indexer
 	// MinAge is the shortest minimum retention. A count reads no digests of younger jobs.
-	MinAge       time.Duration
+	MinAge time.Duration
+	// MaxCompleted limits the completed jobs with the tag Self, and those of other nodes separately. Otherwise the jobs
+	// of a restarting peer would displace the node's own.
 	MaxCompleted int
+	Self         job.NodeTag
 	Logger       *slog.Logger
 
 	jobs, bytes atomic.Int64
@@ -83,7 +86,14 @@ func (h *History) Trim(ctx context.Context, limit, lacking int64) (freed bool, _
 		return false, nil
 	}
 	var all tally
-	if err := h.each(ctx, func(d store.Digest) bool { all.add(d); return true }); err != nil {
+	completed := make(map[bool]int) // by isOwn
+	err := h.each(ctx, func(d store.Digest) bool {
+		if all.add(d); !isFailed(d) {
+			completed[h.isOwn(d)]++
+		}
+		return true
+	})
+	if err != nil {
 		return false, err
 	}
 	h.counted = began
@@ -103,10 +113,19 @@ func (h *History) Trim(ctx context.Context, limit, lacking int64) (freed bool, _
 	}
 	var gone tally
 	defer func() { publish(gone) }() // until the compaction has ended, the deleted jobs take their space
-	if err := h.delete(ctx, &gone, false, all.completed-h.MaxCompleted, excess); err != nil || excess == 0 {
-		return false, err
+	if excess > 0 || max(completed[true], completed[false]) > h.MaxCompleted {
+		err = h.delete(ctx, &gone, func(d store.Digest) bool {
+			if isFailed(d) {
+				return false
+			}
+			completed[h.isOwn(d)]--
+			return gone.bytes < excess || completed[h.isOwn(d)] >= h.MaxCompleted
+		})
 	}
-	if err := h.delete(ctx, &gone, true, 0, excess); err != nil || gone.jobs == 0 {
+	if err == nil && gone.bytes < excess {
+		err = h.delete(ctx, &gone, func(store.Digest) bool { return gone.bytes < excess })
+	}
+	if err != nil || excess == 0 || gone.jobs == 0 {
 		return false, err
 	}
 	h.Logger.Info("deleted the oldest finished jobs to make room", "completed", gone.completed, "failed", gone.jobs-gone.completed)
@@ -133,15 +152,13 @@ func (h *History) compression(ctx context.Context, t tally) (float64, error) {
 	return min(float64(disk+int64(t.jobs)*indexBytes)/float64(t.bytes), 1), nil
 }
 
-// delete deletes the oldest failed or completed jobs, until gone has both the given number and size.
-func (h *History) delete(ctx context.Context, gone *tally, failed bool, jobs int, size int64) (err error) {
-	wanted := func() bool { return gone.jobs < jobs || gone.bytes < size }
-	if !wanted() {
-		return nil
-	}
+func (h *History) isOwn(d store.Digest) bool { return d.ID.NodeTag() == h.Self }
+
+// delete deletes the jobs for which wanted returns true, oldest first, and adds each to gone.
+func (h *History) delete(ctx context.Context, gone *tally, wanted func(store.Digest) bool) (err error) {
 	var ids []job.ID
 	readErr := h.each(ctx, func(d store.Digest) bool {
-		if isFailed(d) == failed {
+		if wanted(d) {
 			gone.add(d)
 			ids = append(ids, d.ID)
 		}
@@ -149,7 +166,7 @@ func (h *History) delete(ctx context.Context, gone *tally, failed bool, jobs int
 			err = h.Store.Delete(ctx, ids)
 			ids = ids[:0]
 		}
-		return err == nil && wanted()
+		return err == nil
 	})
 	return cmp.Or(err, readErr, h.Store.Delete(ctx, ids))
 }

@@ -58,6 +58,17 @@ func (*index) DiskBytes(_ context.Context, first, last job.ID) (int64, error) {
 
 func (*index) Reclaim(context.Context, job.ID, job.ID) error { return nil }
 
+func TestJobsOfAPeerDoNotDisplaceTheOwn(t *testing.T) {
+	x := newIndex("12345")
+	for i := 2; i < 5; i++ {
+		x.digests[i].ID[6] = 1
+	}
+	h := retention.History{Store: x, MaxCompleted: 2}
+	if _, err := h.Trim(t.Context(), 99e6, 0); err != nil || len(x.digests) != 4 || x.digests[2].ID[15] != '4' {
+		t.Errorf("%v are left; %v", x.digests, err)
+	}
+}
+
 func TestHistoryDeletesTheOldestCompletedJobsFirst(t *testing.T) {
 	for name, c := range map[string]struct {
 		maxCompleted   int
