@@ -31,7 +31,6 @@ func (n *Node) Shutdown(grace time.Duration) error {
 	n.announceCut(plan.work, min(n.Quiesce, grace/2))
 	awaitFeatures := n.drainFeatures(workCtx)
 	log.Info("draining", "timeout", limit.String(), "call_timeout", calls.limit.String())
-
 	calls.quiesce(workCtx, min(n.Quiesce, grace/2))
 	if calls.sitesOpen {
 		calls.serveSitesAlone(workCtx, plan.abort)
