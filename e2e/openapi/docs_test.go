@@ -55,7 +55,7 @@ func TestWrongExamplesAreReported(t *testing.T) {
 	c := &checker{doc: loadStrict(t)}
 	for _, tt := range []struct{ session, want string }{
 		{"curl localhost:8080/queues", "no operation"},
-		{"curl -X DELETE localhost:8080/jobs/1", "no operation"},
+		{"curl -X PUT localhost:8080/jobs/1", "no operation"},
 		{"curl 'localhost:8080/jobs?colour=red'", "colour"},
 		{"curl 'localhost:8080/jobs?limit=500'", "limit"},
 		{"curl localhost:8080/cluster/owner", "user_id"},

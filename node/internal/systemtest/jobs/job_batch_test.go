@@ -245,7 +245,7 @@ func TestRedriveByFilterContinuesAfterARejection(t *testing.T) {
 	}, fixture.Takes(100, 10), func(c *node.Config) { c.Pacing.MaxPendingPerUpstream = 4 })
 }
 
-// After a rolling restart, several nodes have a copy of each failed job.
+// After a rolling restart, one node has each failed job.
 func TestRedriveByFilterRerunsCopiesOnce(t *testing.T) {
 	fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
 		r.Target.Reply(nodetest.Status(500))
@@ -265,7 +265,7 @@ func TestRedriveByFilterRerunsCopiesOnce(t *testing.T) {
 			redriven = append(redriven, redriveAll(r.Stage, client.RedriveFilter{})...)
 		}
 		r.Idle()
-		if copies <= 3 || len(redriven) != 3 || r.Calls() != 6 {
+		if copies != 3 || len(redriven) != 3 || r.Calls() != 6 {
 			t.Errorf("of %d copies, %v were redriven, with %d requests in all", copies, redriven, r.Calls())
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -89,7 +90,7 @@ func TestListFilters(t *testing.T) {
 	})
 }
 
-// A finished job is retained for its TTL and then deleted together with its key.
+// A finished job is retained for the TTL that the operator has set, and then deleted together with its key.
 func TestRetention(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		good := s.Submit()
@@ -109,5 +110,5 @@ func TestRetention(t *testing.T) {
 		if _, err := s.Node.Client().Get(t.Context(), good); err == nil {
 			t.Error("an expired job is shown")
 		}
-	})
+	}, func(c *node.Config) { c.CompletedTTLSeconds, c.FailedTTLSeconds = 1801, 7201 })
 }

@@ -30,7 +30,9 @@ func TestJobWithoutAWebhookKeepsItsResultUntilItExpires(t *testing.T) {
 			t.Errorf("redriving the webhook: %v", err)
 		}
 
-		<-time.After(31 * time.Minute)
+		s.Node.Stop()
+		<-time.After(72 * time.Hour)
+		s.Node.Start()
 		if _, err := s.Node.Client().Get(t.Context(), first.JobID); !fault.Is(err, fault.NotFound) {
 			t.Errorf("after its lifetime: %v", err)
 		}
