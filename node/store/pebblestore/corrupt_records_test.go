@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -130,7 +131,7 @@ func TestScansSkipCorruptRecords(t *testing.T) {
 						t.Errorf("get of an unreadable job: %v", err)
 					}
 				}
-				if n := s.corrupt.count.Load(); kind != kindMeta && !strings.Contains("upyY", string(kind)) && (n == 0 || n > int64(keys)+1) {
+				if n := s.corrupt.count.Load(); kind != kindMeta && !slices.Contains([]byte("upyY"), kind) && (n == 0 || n > int64(keys)+1) {
 					t.Errorf("%d unreadable records counted, %d are", n, keys+1)
 				}
 				time.Sleep(2 * time.Minute) // past all deadlines and expiry times
