@@ -47,7 +47,7 @@ linters:
         - pattern: ^os\.(Getenv|LookupEnv|ExpandEnv)$
           msg: the environment is read once, by node.FromEnv
         - pattern: ^http\.(Get|Head|Post|PostForm|DefaultClient|DefaultTransport|Client|Transport)$
-          msg: send outbound requests through node/egress, which applies the address guard
+          msg: send outbound requests through internal/network/egress, which applies the address guard
         - pattern: ^(log\.(Fatal|Panic)(f|ln)?|os\.Exit)$
           msg: only a command ends the process
         - pattern: ^panic$
@@ -112,13 +112,13 @@ linters:
     rules:
       # Tests may create their own HTTP clients and panic on impossible states. They may also sleep inside
       # testing/synctest bubbles, where sleeping takes no real time. TestSleeps checks that.
-      - path: (_test\.go|^(node/(nodetest|store/storetest|internal/systemtest/fixture)|cluster/(clustertest|valkey/valkeytest))/.*)$
+      - path: (_test\.go|^(node/(nodetest|store/storetest|systemtest/internal/fixture)|cluster/internal/clustertest|internal/valkey/valkeytest)/.*)$
         linters: [forbidigo]
         text: "egress|return an error|deaf"
-      - path: (_test\.go|^(node/(nodetest|store/storetest|internal/systemtest/fixture)|cluster/(clustertest|valkey/valkeytest))/.*)$
+      - path: (_test\.go|^(node/(nodetest|store/storetest|systemtest/internal/fixture)|cluster/internal/clustertest|internal/valkey/valkeytest)/.*)$
         linters: [unparam, noctx, bodyclose, errcheck, errorlint, durationcheck, usestdlibvars]
       # Other packages' tests call these helpers, so most of them are exported. Like any test helper, one needs no comment if its name is clear.
-      - path: ^node/internal/systemtest/fixture/
+      - path: ^node/systemtest/internal/fixture/
         linters: [revive]
         text: "^exported: "
       # The types of system call fields differ between platforms.
@@ -128,7 +128,7 @@ linters:
       - linters: [revive]
         text: should be of the form
       # Package egress implements the guard, and clients and commands run outside a node.
-      - path: ^(node/egress|node/client|node/nodetest|cmd|e2e|internal/harness)/
+      - path: ^(internal/network/egress|node/client|node/nodetest|cmd|e2e|internal/testkit/harness)/
         linters: [forbidigo]
         text: "egress"
       - path: ^(cmd|e2e)/

@@ -104,7 +104,7 @@ $(GOTESTSUM):
 	$(LAZY_GC) GOBIN=$(CURDIR)/.tools go install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
 	mv .tools/gotestsum $@
 
-SYSTEMTEST := node/internal/systemtest
+SYSTEMTEST := node/systemtest
 SUBJECTS   := jobs models web fleet websockets batches storage loopback
 
 # A test binary with one of these modules is slow to link, and most of them start whole nodes.
@@ -164,8 +164,8 @@ test-others: $(GOTESTSUM)
 RACE = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -cpu 1 -tags pebblegozstd
 
 # SHORT=1 covers the concurrent packages whose tests need no store, because compiling the stores for the detector takes minutes.
-RACE_PACKAGES = ./node/{admit,api,dispatch,events,intake,proxy,queue,webhook,worker} \
-	./node/internal/{limits/{lending,targets},pool,routes,routes/relay/...,web/upload} ./cluster ./websocket/{client,internal/...}
+RACE_PACKAGES = ./node/internal/{api,dispatch/...,jobs/intake,limits/admit,pool,queue{,/lending,/targets},web/upload} \
+	./node/internal/{routes{,/proxy,/relay/...},worker{,/webhook}} ./node/events ./cluster ./websocket/{client,internal/...}
 
 # Under the detector no test mostly waits, and real servers miss their timeouts if packages share a core.
 race: PACKAGES = $(CORES)
@@ -179,7 +179,7 @@ else
 	$(RACE) $(if $(LONG),,-short) $(SLOWEST) ./...
 	cd e2e && $(RACE) ./console
 endif
-	$(RACE) -tags pebblegozstd,crashpoints ./node/crashpoint
+	$(RACE) -tags pebblegozstd,crashpoints ./node/internal/crashpoint
 
 lint: lint-go lint-others ## Lint and type-check all Go, Python and TypeScript, tests included; SHORT=1 skips staticcheck, and the Go code that needs large libraries of its own.
 

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"syscall"
 
-	"github.com/aquifer-fleet/aquifer/internal/liveness"
+	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 )
 
 // AssentPath is the route at which a node requests another node's Assent.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
-	"github.com/aquifer-fleet/aquifer/internal/dialerr"
-	"github.com/aquifer-fleet/aquifer/internal/liveness"
+	"github.com/aquifer-fleet/aquifer/internal/network/dialerr"
+	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/internal/dialerr"
+	"github.com/aquifer-fleet/aquifer/internal/network/dialerr"
 )
 
 func (f *Forwarder) usesTLS() bool {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 )
 
 // PassEarlyHints returns a context whose requests pass their interim responses from 103 up on to w. The caller must call stop before it

@@ -3,9 +3,9 @@ package cluster
 import (
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpjson"
-	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
-	"github.com/aquifer-fleet/aquifer/internal/sends"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/internal/network/sends"
+	"github.com/aquifer-fleet/aquifer/internal/wire/sdkerror"
 )
 
 // errorBody is the JSON body of an error response that this package generates.

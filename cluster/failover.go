@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
-	"github.com/aquifer-fleet/aquifer/internal/liveness"
-	"github.com/aquifer-fleet/aquifer/internal/sends"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
+	"github.com/aquifer-fleet/aquifer/internal/network/sends"
 )
 
 // forwarding holds the failover state of one request that is being forwarded. The request's goroutine owns it.

@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/cluster/clustertest"
+	"github.com/aquifer-fleet/aquifer/cluster/internal/clustertest"
 )
 
 // testCluster is a fleet of minimal forwarding nodes, connected by in-memory pipes.

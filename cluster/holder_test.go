@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cluster/clustertest"
+	"github.com/aquifer-fleet/aquifer/cluster/internal/clustertest"
 )
 
 // holds makes a node respond to every lookup with what.

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/aquifer-fleet/aquifer/internal/bundle"
+	"github.com/aquifer-fleet/aquifer/internal/network/bundle"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 )
 

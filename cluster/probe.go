@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/liveness"
+	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 )
 
 // probeInterval is how often pruned and missing members are probed. Until a probe settles a member's state, this node may choose

@@ -5,8 +5,8 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
-	"github.com/aquifer-fleet/aquifer/internal/liveness"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 )
 
 // relay streams a member's response to the client and returns its status. It reads from the member only as fast as the client

@@ -11,8 +11,8 @@ import (
 	"net/http/httptrace"
 	"net/url"
 
-	"github.com/aquifer-fleet/aquifer/internal/dialerr"
-	"github.com/aquifer-fleet/aquifer/internal/liveness"
+	"github.com/aquifer-fleet/aquifer/internal/network/dialerr"
+	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 )
 
 // Errors from sending a request to a member.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/liveness"
+	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 )
 
 func (m Member) peer() liveness.Peer { return liveness.Peer{ID: m.ID, Address: m.Address} }

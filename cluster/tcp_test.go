@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/cluster/clustertest"
+	"github.com/aquifer-fleet/aquifer/cluster/internal/clustertest"
 )
 
 // Over real connections, a request fails over if the owner refuses the connection, and gets a 504 if the owner dies after reading

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/cluster/clustertest"
+	"github.com/aquifer-fleet/aquifer/cluster/internal/clustertest"
 )
 
 // newOwners returns the Owners of node-0 in a fleet.

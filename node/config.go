@@ -5,9 +5,9 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // Config holds all settings of a node. Get one from DefaultConfig or FromEnv; the zero Config is not valid.

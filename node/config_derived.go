@@ -13,7 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
 	"github.com/aquifer-fleet/aquifer/internal/version"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/crosssite"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/crosssite"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
 	"github.com/aquifer-fleet/aquifer/node/job"

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
-	"github.com/aquifer-fleet/aquifer/node/drain"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/drain"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/signing"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/websocket"

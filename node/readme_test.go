@@ -13,7 +13,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 )
 
 var update = flag.Bool("update", false, "rewrite the generated tables in docs/")

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/cafile"
-	"github.com/aquifer-fleet/aquifer/internal/cafile/catest"
+	"github.com/aquifer-fleet/aquifer/internal/network/cafile"
+	"github.com/aquifer-fleet/aquifer/internal/network/cafile/catest"
 )
 
 func trustsOnly(f *cafile.File, a catest.Authority) bool {

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/drift"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/node/admit"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/admit"
 )
 
 // The store's cache is capped by the memory limit. A limit that is too low for an idle node causes a warning.

@@ -93,7 +93,7 @@ func TestOpenAPIMatchesRoutes(t *testing.T) {
 		}
 		for _, operation := range operationsOf(rt) {
 			if got, ok := described[operation]; !ok {
-				t.Errorf("%s is missing from node/internal/httpapi/openapi/spec", operation)
+				t.Errorf("%s is missing from node/internal/api/openapi/spec", operation)
 			} else if want := securityOf(rt); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s has the security %v, want %v", operation, got, want)
 			}

@@ -25,91 +25,65 @@ const (
 
 const module = "github.com/aquifer-fleet/aquifer/"
 
-// subjects lists the folders of node/internal. Among them, a package may import its own folder and those before it.
-var subjects = []string{
-	"transport", "limits", "telemetry", "web", "models", "jobs", "routes", "pool", "batches", "peers", "httpapi", "settings",
-	"lifecycle", "systemtest",
-}
-
-// subjectOf returns the folder of node/internal that has the package, or "" if the package is elsewhere.
-func subjectOf(name string) string {
-	rest, internal := strings.CutPrefix(name, "node/internal/")
-	if !internal {
-		return ""
-	}
-	subject, _, _ := strings.Cut(rest, "/")
-	return subject
-}
-
-func TestSubjectsImportOnlyEarlierOnes(t *testing.T) {
-	for _, p := range packages(t) {
-		subject := subjectOf(p.name)
-		if subject == "" {
-			continue
-		}
-		position := slices.Index(subjects, subject)
-		if position < 0 {
-			t.Errorf("%s belongs in one of the folders %v", p.name, subjects)
-			continue
-		}
-		for _, imported := range p.imports {
-			if slices.Contains(subjects[position+1:], subjectOf(imported)) {
-				t.Errorf("%s must not import %s, because %s comes before %s", p.name, imported, subject, subjectOf(imported))
-			}
-		}
-	}
-}
-
-// layers lists the parts of the module from the bottom up. A package may import its own part and those before it. The longest
-// prefix decides which part a package is in.
-var layers = [][]string{
+// order lists the folders of the module. A package may import its own folder and those in earlier rows.
+var order = [][]string{
 	{"internal"},
-	{"cluster", "registry", "websocket", "internal/valkeyscript/slottest", "internal/transcriptmove"},
+	{"cluster", "registry", "websocket"},
 	{"redirect"},
-	{"node/alarm", "node/crashpoint", "node/fault", "node/hostname", "node/logbook", "node/metrictest", "node/inbound", "node/socket",
-		"node/internal/transport", "node/internal/httpapi", "node/internal/web/hangup", "node/internal/models/issuers",
-		"node/internal/jobs/l8/l8crypto", "node/internal/jobs/l8/discovery", "node/internal/jobs/l8/replay",
-		"node/internal/limits/adaptive", "node/internal/limits/hold", "node/internal/limits/quota", "node/internal/limits/ratemath",
-		"node/internal/limits/congestion", "node/internal/limits/abandoned", "node/internal/limits/waitreason",
-		"node/internal/limits/kinds", "node/internal/limits/fairtree", "node/internal/limits/patience", "node/internal/limits/callclass"},
-	{"node/job", "node/pace", "node/egress", "node/admit", "node/l8", "node/retry", "node/internal/limits/delivery"},
-	{"node/internal/routes/placement", "node/internal/limits/userlimit", "node/internal/jobs/progress",
-		"node/internal/models/promptcache", "node/internal/models/refusals", "node/internal/models/stall", "node/internal/models/residency",
-		"node/internal/models/isolation/mark", "node/internal/web/forwarded", "node/internal/web/upload", "node/internal/web/stickycookie",
-		"node/internal/jobs/bulk", "node/internal/peers/earlycopy"},
-	{"node/store", "node/events", "node/queue", "node/results", "node/drain", "node/client", "node/internal/telemetry",
-		"node/internal/routes/revocation", "node/internal/web/webrecords", "node/internal/limits/knownhosts", "node/internal/jobs/undelivered"},
-	{"node/dispatch", "node/intake", "node/agenda", "node/handoff", "node/webhook", "node/internal/routes/relay/sink",
-		"node/internal/routes/relay/buffers", "node/internal/jobs/resultroom", "node/internal/jobs/retention", "node/internal/jobs/resultbody"},
-	{"node/worker", "node/internal/models/isolation", "node/internal/jobs/payload", "node/internal/limits/pauses"},
-	{"node/proxy", "node/internal/routes", "node/internal/models/socketmeter", "node/internal/web/traffic", "node/internal/httpapi/auth",
-		"node/internal/httpapi/transcripts"},
-	{"node/internal/batches", "node/internal/httpapi/batchapi", "node/internal/httpapi/users"},
-	{"node/api", "node/adapter"},
-	{"node/internal", "node/internal/transport/outbound", "node/internal/telemetry/load", "node/internal/httpapi/adapterhost",
-		"node/internal/httpapi/agentrpc", "node/internal/httpapi/fleet"},
-	{"node/internal/settings"},
+	{"node/fault"},
+	{"node/job"},
+	{"node/events", "node/l8", "node/store"},
+	{"node/client"},
+	{"node/adapter"},
+	{"node/internal/crashpoint"},
+	{"node/internal/transport"},
+	{"node/internal/limits"},
+	{"node/internal/apiwire", "node/internal/web"},
+	{"node/internal/dispatch"},
+	{"node/internal/models"},
+	{"node/internal/queue"},
+	{"node/internal/telemetry"},
+	{"node/internal/worker"},
+	{"node/internal/jobs"},
+	{"node/internal/routes"},
+	{"node/internal/pool", "node/internal/batches"},
+	{"node/internal/peers"},
+	{"node/internal/api"},
+	{"node/internal/settings", "node/internal/lifecycle"},
 	{"node"},
-	{"node/mcp", "node/a2a", "node/nodetest"}, // above node, so that only their users link the SDKs
-	{"cmd", "internal/harness", "node/internal/systemtest"},
+	{"node/mcp", "node/a2a"}, // after node, so that only their users link the SDKs
+	{"node/nodetest"},
+	{"node/systemtest", "cmd"},
 }
 
-func layerOf(name string) (layer int) {
-	longest := ""
-	for i, prefixes := range layers {
-		for _, prefix := range prefixes {
-			if strings.HasPrefix(name+"/", prefix+"/") && len(prefix) > len(longest) {
-				layer, longest = i, prefix
+// folderOf returns a package's folder and its row in order, or "" if order lacks it.
+func folderOf(name string) (folder string, row int) {
+	for i, folders := range order {
+		for _, f := range folders {
+			if name == f || f != "node" && strings.HasPrefix(name, f+"/") {
+				return f, i
 			}
 		}
 	}
-	return layer
+	return "", 0
 }
 
-func TestImportsPointDownward(t *testing.T) {
+func mayImport(name, imported string) bool {
+	folder, row := folderOf(name)
+	importedFolder, importedRow := folderOf(imported)
+	return folder == importedFolder || importedRow < row
+}
+
+func TestImportsFollowTheOrder(t *testing.T) {
+	if mayImport("node/internal/queue/agenda", "node/internal/worker") || mayImport("cluster", "websocket") {
+		t.Error("an import against the order passes")
+	}
 	for _, p := range packages(t) {
+		if folder, _ := folderOf(p.name); folder == "" {
+			t.Errorf("%s belongs in one of the folders %v", p.name, order)
+		}
 		for _, imported := range p.imports {
-			if layerOf(imported) > layerOf(p.name) {
+			if !mayImport(p.name, imported) {
 				t.Errorf("%s must not import %s", p.name, imported)
 			}
 		}

@@ -4,11 +4,11 @@ import (
 	"context"
 	"io"
 
-	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/batchapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches/space"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/batchapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )

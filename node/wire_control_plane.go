@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/version"
-	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/drain"
+	"github.com/aquifer-fleet/aquifer/node/internal/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/drain"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/signing"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"

@@ -10,14 +10,15 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/aquifer-fleet/aquifer/internal/network/httpserver"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
-	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/adapterhost"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/fleet"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/openapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/adapterhost"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/fleet"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/openapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
@@ -102,7 +103,7 @@ func (w *apiWiring) build(context.Context) error {
 			handler = f.Wrap(handler)
 		}
 	}
-	w.server = api.NewServer(w.telemetry.withLoadHeaders(handler), w.deps.Logger)
+	w.server = httpserver.NewServer(w.telemetry.withLoadHeaders(handler), w.deps.Logger)
 	w.addPorts(guarded, sameSite)
 	return w.reloads.addReloadMetrics()
 }

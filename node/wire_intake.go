@@ -4,16 +4,16 @@ import (
 	"context"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/inbound"
-	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/cancellation"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/inbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/proxy"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/proxy"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 

@@ -9,14 +9,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/internal/network/fence"
+	"github.com/aquifer-fleet/aquifer/node/internal/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/owners"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/revocation"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )

@@ -7,10 +7,10 @@ import (
 	"math"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
-	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
 	"github.com/aquifer-fleet/aquifer/node/events"
-	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/inheritance"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keyorder"

@@ -3,14 +3,14 @@ package node
 import (
 	"context"
 
-	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/duplicates"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/rebalance"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
-	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
 // addHandoff registers the handoff of work between cluster members. The shutdown starts it.

@@ -4,16 +4,16 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/internal/network/egress"
+	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/schema"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/signing"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/sendlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/l8"
-	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
 // transportParts holds what the requests to targets and webhook receivers pass through.

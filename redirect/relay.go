@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 )
 
 // writeTimeout is how long a client may take to read one part of a response.

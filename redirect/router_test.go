@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/flytest"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/flytest"
 	"github.com/aquifer-fleet/aquifer/redirect"
 	"github.com/aquifer-fleet/aquifer/redirect/fly"
 )

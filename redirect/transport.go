@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"sync/atomic"
 
-	"github.com/aquifer-fleet/aquifer/internal/cafile"
+	"github.com/aquifer-fleet/aquifer/internal/network/cafile"
 )
 
 // regionTransport sends the requests to other regions. An http.Transport cannot drop one connection without cutting its request, so

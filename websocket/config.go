@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/aquifer-fleet/aquifer/internal/cafile"
+	"github.com/aquifer-fleet/aquifer/internal/network/cafile"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/cluster/clustertest"
+	"github.com/aquifer-fleet/aquifer/cluster/internal/clustertest"
 )
 
 func TestGossipConforms(t *testing.T) {

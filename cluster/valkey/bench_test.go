@@ -6,7 +6,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey"
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 )
 
 // BenchmarkPlace measures the owner lookup for an active tenant (cached) and for a new tenant (from Valkey).

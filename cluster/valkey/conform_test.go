@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/cluster/clustertest"
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/cluster/internal/clustertest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 )
 
 func TestConforms(t *testing.T) {

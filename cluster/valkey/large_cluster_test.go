@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 )
 
 // A node confirms another node's tenant once per heartbeat interval. That must not cost a ranking of all members.

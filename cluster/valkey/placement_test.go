@@ -13,7 +13,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey"
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 )
 
 // The keys and values in Valkey match the protocol.

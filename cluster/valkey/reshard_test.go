@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/internal/valkeyscript/slottest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/slottest"
 )
 
 func TestOwnersSurviveAReshard(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 )
 
 // host is a node that forwards requests, and responds with its ID to those that it owns.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 )
 
 // backlogCmd measures a node with a large backlog.

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 // cacheCmd measures balancers in front of simulated inference servers that cache prompts.

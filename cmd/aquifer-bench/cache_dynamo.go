@@ -9,8 +9,8 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 const dynamoBlockTokens = 64

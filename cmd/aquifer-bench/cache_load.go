@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 // callTimeout ends a call that hangs. It is simulated time.

@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 // recordedAgents returns agents that replay a file with one llmsim.Session on each line.

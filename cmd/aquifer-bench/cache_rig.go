@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/port"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 const (

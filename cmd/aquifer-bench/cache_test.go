@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 const shortTrace = `{"timestamp": 5000, "input_length": 600, "output_length": 20, "hash_ids": [0, 1]}

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 const workloadAgents = "agents"

@@ -6,8 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/aquifer-fleet/aquifer/cmd/port"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 const caddy = "caddy"

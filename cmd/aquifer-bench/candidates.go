@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/cmd/port"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 // candidate is a configuration to measure. Its start function launches a dispatcher.

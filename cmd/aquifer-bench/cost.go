@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 )
 
 // costCmd compares the CPU time that two builds of the node need for a job and for a chat call.

@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 

@@ -7,8 +7,8 @@ import (
 	"os"
 	"strconv"
 
-	"github.com/aquifer-fleet/aquifer/cmd/port"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 // dispatcher is the running system under test: a node, the relay, a peer, or a node that forwards to a second node.

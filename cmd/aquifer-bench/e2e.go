@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 )
 
 // e2eCmd measures a node from submission to webhook. Its baseline, the relay, makes the same HTTP requests without storage or pacing.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // Flags of an event.

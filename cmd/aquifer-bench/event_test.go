@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 func TestEventsSurviveThePipe(t *testing.T) {

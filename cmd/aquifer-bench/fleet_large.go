@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

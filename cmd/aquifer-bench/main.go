@@ -9,7 +9,7 @@ package main
 import (
 	"os"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 )
 
 // commands is the command line.

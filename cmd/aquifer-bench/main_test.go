@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 )
 
 // TestMain lets the test binary act as aquifer-bench when the harness starts its own subcommands.

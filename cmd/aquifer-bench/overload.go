@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 	"github.com/aquifer-fleet/aquifer/cmd/internal/overload"
 )
 

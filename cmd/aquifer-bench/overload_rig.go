@@ -9,7 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cmd/internal/overload"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // overloadClients is HAProxy's limit on open requests.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 )
 
 // paceCmd measures how accurately a node enforces rate limits, and how fairly tenants share them.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 )
 
 // callsAt returns requests of jobs 0, 1, 2... that arrive at the given milliseconds.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/aquifer-fleet/aquifer/cmd/child"
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/child"
 )
 
 func TestPeersNeedANetworkWithOnlyLoopback(t *testing.T) {

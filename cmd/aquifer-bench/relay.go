@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpjson"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
 )
 
 // relayDrain limits how long the relay waits for open requests at shutdown.

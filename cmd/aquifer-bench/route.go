@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 )
 
 // routeCmd measures OpenAI chat calls or web requests through a named route against other proxies.

@@ -6,7 +6,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 // A chat event has a fixed size, so that the target and the reader handle it in place. Its ID holds three numbers: the stream, the

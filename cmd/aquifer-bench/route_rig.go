@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/port"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 

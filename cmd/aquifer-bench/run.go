@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // linger is how long a run waits after its last job, to catch duplicate requests and webhooks.

@@ -6,7 +6,7 @@ import (
 	"os"
 	"strconv"
 
-	"github.com/aquifer-fleet/aquifer/cmd/child"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/child"
 )
 
 // sinks is the subprocess that runs the target and the receiver. One goroutine in this process reads its events in order.

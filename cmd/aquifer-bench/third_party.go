@@ -15,9 +15,9 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/aquifer-fleet/aquifer/cmd/port"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 // thirdParty describes a server of another project. It may call home, so it runs only in a network that has only loopback.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // centrifugo is a publish/subscribe server, and its upstream is a Valkey. It does not call a backend, so a session is two channels:

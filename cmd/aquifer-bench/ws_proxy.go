@@ -9,7 +9,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 const (

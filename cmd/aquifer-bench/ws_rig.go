@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // The proxies that the ws command compares: two baselines, a node with either transcript store, and a named route.

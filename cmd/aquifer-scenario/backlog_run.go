@@ -17,7 +17,7 @@ import (
 	valkeygo "github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // backlogRun is one backlogRow with one size and binary.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // startTarget serves the jobs at publicHost, and model calls at loopback.

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/batchwire"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
+	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // diskLossCmd deletes the disk of one node with a backlog, and measures how the jobs return from their copies.

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
-	"github.com/aquifer-fleet/aquifer/cmd/port"
-	"github.com/aquifer-fleet/aquifer/internal/flytest"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/flytest"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 // flyCmd runs three regions with the settings of the Fly.io recipe.

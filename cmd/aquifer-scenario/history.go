@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // event is an acknowledgement, an attempt that reached the target, or a webhook that reached the receiver.

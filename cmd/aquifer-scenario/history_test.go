@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 func TestLedgerKeepsTheFirstAcknowledgement(t *testing.T) {

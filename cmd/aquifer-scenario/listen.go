@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // Between fork and exec, a subprocess holds copies of this process's file descriptors. A port that was just closed can therefore stay

@@ -14,7 +14,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // load submits jobs at a steady rate, whether or not the nodes respond. It retries each job with the same key until it is

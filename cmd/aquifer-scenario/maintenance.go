@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 )
 
 // maintenanceCmd runs the scenarios of routine operations: deployments, stalls and work on Valkey.

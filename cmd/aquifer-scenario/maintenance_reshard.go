@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/child"
-	"github.com/aquifer-fleet/aquifer/cmd/port"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/child"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // member is a node that can be restarted on the same data. Each of its addresses has a proxy, so that no traffic bypasses the faults.

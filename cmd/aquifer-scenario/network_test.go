@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/port"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 func freeAddr(t *testing.T) string {

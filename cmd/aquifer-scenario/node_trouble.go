@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 // troubleScenarios returns the scenarios in which a node keeps running, but cannot reach its peers, its disk or Valkey. These faults

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 )
 
 const (

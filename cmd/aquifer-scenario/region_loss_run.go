@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/port"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 // publicHost is the address of the target and the receiver, because jobs for loopback or a private address stay in their region.

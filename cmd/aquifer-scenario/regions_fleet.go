@@ -14,9 +14,9 @@ import (
 
 	"github.com/Shopify/toxiproxy/v2/stream"
 
-	"github.com/aquifer-fleet/aquifer/cmd/port"
-	"github.com/aquifer-fleet/aquifer/internal/flytest"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/flytest"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 	nodeclient "github.com/aquifer-fleet/aquifer/node/client"
 )
 

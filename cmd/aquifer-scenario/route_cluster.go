@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
-	"github.com/aquifer-fleet/aquifer/cmd/port"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 // routeClusterCmd runs the scenarios of a route in a cluster, side by side.

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 )
 
 // routeRegionsCmd runs the scenarios of a route that has other regions among its backends.

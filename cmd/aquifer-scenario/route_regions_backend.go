@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 // A region's backend runs backendSlots calls at once. Each takes callTime, and its text starts after about a sixth of that.

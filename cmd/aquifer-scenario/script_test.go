@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 func TestScriptContinuesAfterAnExpectationAndStopsAfterAnError(t *testing.T) {

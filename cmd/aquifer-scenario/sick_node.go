@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/commandline"
+	"github.com/aquifer-fleet/aquifer/cmd/internal/commandline"
 )
 
 // sickNodeCmd runs the scenarios in which one node has a fault, and the clients of its peers must hardly notice.

@@ -5,7 +5,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/cmd/port"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 // startReplica gives Valkey a new replica, if the scenario has one. The replica's proxy leads to the primary, so that faults can

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

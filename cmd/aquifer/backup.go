@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/backup"
+	"github.com/aquifer-fleet/aquifer/internal/disk/backup"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )

@@ -23,7 +23,7 @@ func TestBatchContinuesTheFilesOfV0110(t *testing.T) { checkReleasedBatchFiles(t
 func TestBatchContinuesTheFilesOfV0120(t *testing.T) { checkReleasedBatchFiles(t, "v0.12.0") }
 
 func checkReleasedBatchFiles(t *testing.T, release string) {
-	archive, err := zip.OpenReader("../../node/internal/systemtest/storage/testdata/released/" + release + "/command.zip")
+	archive, err := zip.OpenReader("../../node/systemtest/storage/testdata/released/" + release + "/command.zip")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/cmd/port"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 // TestClusterExamples runs the examples of docs/operate/cluster.md against the three nodes that it starts.

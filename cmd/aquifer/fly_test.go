@@ -13,7 +13,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/aquifer-fleet/aquifer/internal/flytest"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/flytest"
 	"github.com/aquifer-fleet/aquifer/node"
 )
 

@@ -3,7 +3,7 @@ package main
 import (
 	"io"
 
-	"github.com/aquifer-fleet/aquifer/internal/textfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 )
 
 // maxJobBytes bounds the memory for one job of a file. The node applies its own limit.

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -164,7 +163,7 @@ func (f *fileSubmitter) submitAll(batch []fileJob) error {
 // explainBacklog names the settings that apply when a target's backlog first rejects a job.
 func (f *fileSubmitter) explainBacklog(j fileJob, rejection *fault.Error) {
 	l := rejection.Limit
-	if f.explainedBacklog || l == nil || l.Reason != admit.UpstreamQueue && l.Reason != admit.QueueFairShare {
+	if f.explainedBacklog || l == nil || l.Reason != fault.UpstreamQueue && l.Reason != fault.QueueFairShare {
 		return
 	}
 	f.explainedBacklog = true

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/crashpoint"
+	"github.com/aquifer-fleet/aquifer/node/internal/crashpoint"
 )
 
 // gap is a point between two steps of a job at which the process is killed.

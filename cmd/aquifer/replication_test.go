@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 

@@ -8,7 +8,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/backup"
+	"github.com/aquifer-fleet/aquifer/internal/disk/backup"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/pebblestore"
 	"github.com/aquifer-fleet/aquifer/node/store/sqlitestore"

@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/internal/cafile/catest"
+	"github.com/aquifer-fleet/aquifer/internal/network/cafile/catest"
 )
 
 // newTLSProvider starts a provider that OPENAI_BASE_URL names. It responds with what a signature covers, and with a link to itself.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/agentsetup"
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/runner"
-	"github.com/aquifer-fleet/aquifer/internal/tokenfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/tokenfile"
 )
 
 // tokenCommand edits the token files. It contacts no node.

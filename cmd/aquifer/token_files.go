@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/filelock"
-	"github.com/aquifer-fleet/aquifer/internal/tokenfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/tokenfile"
 )
 
 // A tokenRole is a kind of token. Its file comes only from the node's own variable, so that no flag can put a user into the

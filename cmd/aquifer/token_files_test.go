@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/internal/tokenfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/tokenfile"
 )
 
 func TestConcurrentEditsOfATokenFileAllReachItsOtherLinks(t *testing.T) {

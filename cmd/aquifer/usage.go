@@ -13,7 +13,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/aquifer-fleet/aquifer/internal/usagewire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/usagewire"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 	wsclient "github.com/aquifer-fleet/aquifer/websocket/client"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )

@@ -11,7 +11,7 @@ import (
 	"os/exec"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 const apiKey = "test-key"

@@ -11,7 +11,7 @@ import (
 	"github.com/openai/openai-go/v3"
 	"github.com/openai/openai-go/v3/option"
 
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )

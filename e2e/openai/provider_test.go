@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 

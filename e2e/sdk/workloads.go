@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 // A client is an SDK that a driver can run.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/aquifer-fleet/aquifer/cmd/port"
 	"github.com/aquifer-fleet/aquifer/e2e/internal/browser"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
 const (

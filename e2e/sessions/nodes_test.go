@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
-	"github.com/aquifer-fleet/aquifer/cmd/child"
-	"github.com/aquifer-fleet/aquifer/cmd/port"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/child"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 )
 
 var (

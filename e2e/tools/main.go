@@ -18,7 +18,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
 )
 
 type suite struct {

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cmd/child"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/child"
 )
 
 // passTimeout ends a tool that hangs. A pass takes about 15 s on an idle machine.

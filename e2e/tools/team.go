@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/harness"
-	"github.com/aquifer-fleet/aquifer/internal/usagewire"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
+	"github.com/aquifer-fleet/aquifer/internal/wire/usagewire"
 )
 
 // agentTimeout ends an agent that waits for its daily limit to reset.

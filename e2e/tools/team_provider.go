@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 // note is the text of note.txt. A request has it only after a tool call.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/agentrpc"
 )
 
 // keepAliveInterval keeps proxies from closing the stream of a task that waits in a long queue.

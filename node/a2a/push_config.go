@@ -13,12 +13,12 @@ import (
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/aquifer-fleet/aquifer/internal/caller"
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/agentrpc"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -83,7 +83,7 @@ func (n *notifier) configsOf(ctx context.Context, ref taskRef) (configs []stored
 	q := client.Query{
 		UserID: job.NotificationUser, KeyPrefix: ref.jobID, Status: job.Queued, Scope: client.ScopeRegion,
 	}
-	for j, err := range n.host.Client.List(auth.WithUser(ctx, ""), q) {
+	for j, err := range n.host.Client.List(caller.WithUser(ctx, ""), q) {
 		if err != nil {
 			return nil, rpcError(err)
 		}
@@ -101,7 +101,7 @@ func (n *notifier) remove(ctx context.Context, configs []storedConfig, id string
 		if c.ID != id {
 			continue
 		}
-		_, err := n.host.Client.Cancel(auth.WithUser(ctx, ""), c.notification)
+		_, err := n.host.Client.Cancel(caller.WithUser(ctx, ""), c.notification)
 		if err != nil && !fault.Is(err, fault.Conflict) { // a conflict means that it was sent meanwhile
 			return rpcError(err)
 		}

@@ -14,9 +14,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/a2a"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/systemtest/fixture"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
+	"github.com/aquifer-fleet/aquifer/node/systemtest/internal/fixture"
 )
 
 func pushed(t *testing.T, r nodetest.Request) string {

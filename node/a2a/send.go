@@ -9,7 +9,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/agentrpc"
 )
 
 // maxContextIDBytes keeps task IDs short.

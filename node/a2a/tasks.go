@@ -9,7 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/agentrpc"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -10,8 +10,8 @@ import (
 	"log/slog"
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/internal/caller"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/auth"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -85,4 +85,4 @@ type Route struct {
 
 // User returns the user of the user token that a request to an adapter's route has presented, or "" for any other request. ctx is
 // the request's context.
-func User(ctx context.Context) string { return auth.User(ctx) }
+func User(ctx context.Context) string { return caller.User(ctx) }

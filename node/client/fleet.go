@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
 )
 
 // FleetHealth is the body of GET /fleet/health. Its fields Faults and Notices hold sentences for an operator, and Regions all nodes.

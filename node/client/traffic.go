@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
 )
 
 // TrafficReport is the body of GET /traffic. Its field Routes holds the busy routes, and MissingNodes the members that have not responded.

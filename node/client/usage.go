@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/internal/usagewire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/usagewire"
 )
 
 // UsageReport is the body of GET /usage. Its field Usage holds the rows, and MissingNodes the members that have not responded.

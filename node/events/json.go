@@ -9,7 +9,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/tempfile"
 )
 
 // JSON encodes the event's data on one line, with keys in alphabetical order and HTML characters escaped.

@@ -1,6 +1,6 @@
 // Package fault defines the errors that a client can see, classified by Kind.
 //
-// A package that rejects or fails a request returns an *Error. Only node/api maps a Kind to an HTTP status. Any other error
+// A package that rejects or fails a request returns an *Error. Only node/internal/api maps a Kind to an HTTP status. Any other error
 // is an internal failure, whose text is logged and never sent to the client.
 package fault
 

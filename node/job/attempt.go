@@ -1,6 +1,6 @@
 package job
 
-import "github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
+import "github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 
 // ErrorClass says why an attempt got no response. The set of classes is closed. GET /jobs/{id} reports the class.
 type ErrorClass string

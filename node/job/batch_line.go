@@ -1,6 +1,6 @@
 package job
 
-import "github.com/aquifer-fleet/aquifer/node/internal/limits/callclass"
+import "github.com/aquifer-fleet/aquifer/internal/wire/callclass"
 
 // BatchLine marks the job of a line of a batch. Such a job does not count against its target's backlog limit, waits for as long as
 // its target throttles it or is unreachable, and keeps its whole response.

@@ -3,7 +3,7 @@ package job
 import (
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/callclass"
+	"github.com/aquifer-fleet/aquifer/internal/wire/callclass"
 )
 
 // Job is an accepted request. It is immutable.

@@ -1,8 +1,7 @@
 package job
 
 import (
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
 )
 
 // Request is a client's job request, validated and in canonical form. Decode creates it.
@@ -111,8 +110,8 @@ type Call struct {
 	// Computes is set for a plain call whose protocol shows that it makes its backend work, and is no long poll.
 	Computes bool `cbor:"-"`
 	// URL and Cookies are set with Subject. They are hashes that outlast Withhold.
-	URL     kinds.URL        `cbor:"-"`
-	Cookies fairtree.Cookies `cbor:"-"`
+	URL     kinds.URL `cbor:"-"`
+	Cookies string    `cbor:"-"`
 	// Sticky is set for a web request to a route with sticky. StickyCookie is the value of the cookie that names its backend, or "".
 	Sticky       bool   `cbor:"-"`
 	StickyCookie string `cbor:"-"`

@@ -1,6 +1,6 @@
 package job
 
-import "github.com/aquifer-fleet/aquifer/node/internal/limits/callclass"
+import "github.com/aquifer-fleet/aquifer/internal/wire/callclass"
 
 // SlotlessClass is the Call.Class of a message that starts no work, and so does not count against a concurrency limit.
 const SlotlessClass = callclass.Slotless

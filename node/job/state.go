@@ -3,7 +3,7 @@ package job
 import (
 	"slices"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 )
 
 // Status is the stage of a job's life cycle.

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/aquifer-fleet/aquifer/node/hostname"
+	"github.com/aquifer-fleet/aquifer/internal/network/hostname"
 )
 
 // TargetOf returns the canonical scheme://host[:port] of a request's URL, or "" if the URL has no scheme or host. Equivalent

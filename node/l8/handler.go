@@ -8,8 +8,8 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpjson"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/l8crypto"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/internal/wire/l8crypto"
 )
 
 // maxChallengeBytes limits the body of a challenge, which normally has about 300 bytes.

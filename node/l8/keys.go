@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/display"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/l8crypto"
+	"github.com/aquifer-fleet/aquifer/internal/wire/l8crypto"
 )
 
 // KeySource returns the public keys of the trusted senders. refresh is true if a delivery names a key that the previous call did

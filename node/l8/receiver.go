@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/l8crypto"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/replay"
+	"github.com/aquifer-fleet/aquifer/internal/wire/l8crypto"
+	"github.com/aquifer-fleet/aquifer/node/l8/internal/replay"
 )
 
 // Config configures a Receiver.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/l8crypto"
+	"github.com/aquifer-fleet/aquifer/internal/wire/l8crypto"
 )
 
 // ErrRejected is wrapped by every error of Verify that is the delivery's fault.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/aquifer-fleet/aquifer/internal/jobjson"
+	"github.com/aquifer-fleet/aquifer/internal/wire/jobjson"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -11,7 +11,7 @@ import (
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
 
 	"github.com/aquifer-fleet/aquifer/node/adapter"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/agentrpc"
 )
 
 // HTTP returns an adapter that serves MCP's streamable HTTP transport at /mcp. The adapter keeps no sessions, so a client

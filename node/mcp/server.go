@@ -13,7 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/version"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/httpapi/agentrpc"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/agentrpc"
 )
 
 const instructions = "Aquifer sends HTTP requests for you from a durable queue, no faster than each API allows, and retries them. " +

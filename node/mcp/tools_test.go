@@ -20,8 +20,8 @@ import (
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
 
 	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
-	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 const unknownJob = "01a22bbc5920c09be2f05a94c5d3f7b1"

@@ -11,10 +11,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/aquifer-fleet/aquifer/internal/testkit/logbook"
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/logbook"
 )
 
 // Node is one node of a fleet. Its machine and disk persist while its process is stopped, killed and restarted. Only the test's

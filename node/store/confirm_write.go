@@ -3,10 +3,12 @@ package store
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/backoff"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/retry"
 )
 
 // Getter is the subset of Jobs that reads one job.
@@ -54,14 +56,11 @@ func Certain(
 	if err == nil || MovedOn(err) || errors.Is(err, ErrFailed) {
 		return err
 	}
-	var s job.Snapshot
-	reading := retry.New(retry.Config{Limit: rereadInterval, Final: func(err error) bool {
-		return errors.Is(err, ErrNotFound) || errors.Is(err, ErrClosed) || errors.Is(err, ErrCorrupt)
-	}})
-	readErr := reading.Do(ctx, "read", id, func() (err error) {
-		s, err = jobs.Get(detached, id)
-		return err
-	})
+	s, readErr := jobs.Get(detached, id)
+	for readErr != nil && !errors.Is(readErr, ErrNotFound) && !errors.Is(readErr, ErrClosed) && !errors.Is(readErr, ErrCorrupt) &&
+		ctxtime.Sleep(ctx, backoff.Jitter(rereadInterval, rand.Float64())) {
+		s, readErr = jobs.Get(detached, id)
+	}
 	switch {
 	case readErr == nil && made(s):
 		return nil

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/internal/flytest"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/flytest"
 	"github.com/aquifer-fleet/aquifer/redirect"
 	"github.com/aquifer-fleet/aquifer/redirect/fly"
 )

@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 )
 
 // accounts serves state that only the API key that has created it may use: OpenAI's reasoning items, and Gemini's uploads and files.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/aquifer-fleet/aquifer/internal/batchwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/aquifer-fleet/aquifer/internal/batchwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 )
 
 const (

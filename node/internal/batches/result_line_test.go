@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/internal/batchwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

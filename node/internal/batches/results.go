@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/batchwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 )
 
 // selection says which results of a batch to write.

@@ -3,7 +3,7 @@ package batches
 import (
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/internal/batchwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 )
 
 const msPerSecond = 1000

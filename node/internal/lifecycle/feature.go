@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
-	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/load"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )

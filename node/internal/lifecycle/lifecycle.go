@@ -17,15 +17,15 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/events"
-	"github.com/aquifer-fleet/aquifer/node/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/cancellation"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/ports"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
-	"github.com/aquifer-fleet/aquifer/node/queue"
-	"github.com/aquifer-fleet/aquifer/node/worker"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 )
 
 // Node holds the parts of a node that must start and stop in order. One goroutine calls its methods.

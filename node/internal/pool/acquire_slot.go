@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
-	"github.com/aquifer-fleet/aquifer/node/worker"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 )
 
 // maxSlotWait is how long a job's attempt waits for a slot that was free when the queue issued its permit.

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool/outlier"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // Backends implements routes.Pools. rows may be those of one user, who must not see the quotas of other API keys.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/worker"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 )
 
 // pick selects one of the members that are ready, and returns how long the request must wait for that member's rate limiter. It returns

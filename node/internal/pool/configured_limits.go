@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
-	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 )
 
 // This file connects the members to quota.Configured, which enforces a backend's rpm and tpm.

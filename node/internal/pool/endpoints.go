@@ -3,7 +3,7 @@ package pool
 import (
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 )
 
 // A server of models often lacks a part of a provider's API, such as files or responses. A member's endpoints are learned for each

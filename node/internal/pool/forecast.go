@@ -7,7 +7,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 )
 
 // Bottleneck implements placement.Pools. Each member starts some calls at once, and then more at the rate of its quota. The cause

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
-	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 )
 
 // A pool whose members are all down is a target that is down, and the queue holds its work. If only the candidates of a call are down,

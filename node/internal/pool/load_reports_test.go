@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 )
 
 func TestProviderOutsideOfAPoolIsNotAskedForItsLoad(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/residency"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
-	"github.com/aquifer-fleet/aquifer/node/worker"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 )
 
 // This file connects Ollama servers to package residency, which has the policy.

@@ -4,16 +4,16 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/refusals"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/residency"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/stall"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool/outlier"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
-	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 const (

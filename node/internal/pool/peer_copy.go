@@ -7,7 +7,7 @@ import (
 
 	"github.com/go-json-experiment/json"
 
-	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 )
 
 // Fetch reads a path from one other node of the cluster.
@@ -16,9 +16,9 @@ type Fetch func(ctx context.Context, path string, read func(io.Reader) error) er
 // CopyFromPeer adds the members that another node knows, so that a node that has just started can send jobs without waiting for
 // their heartbeats. A failure is expected when the whole cluster starts, and the next heartbeats make up for it.
 func (r *Registry) CopyFromPeer(ctx context.Context, fetch Fetch) {
-	var list api.PoolList
+	var list apiwire.PoolList
 	err := fetch(ctx, "/pools", func(body io.Reader) error {
-		list = api.PoolList{}
+		list = apiwire.PoolList{}
 		return json.UnmarshalRead(body, &list)
 	})
 	if err != nil {
@@ -31,8 +31,8 @@ func (r *Registry) CopyFromPeer(ctx context.Context, fetch Fetch) {
 }
 
 // adopt adds the members of a peer's pool that this node does not have. Each member keeps the age of its last heartbeat.
-func (r *Registry) adopt(from api.Pool) {
-	allowed := make([]api.PoolMember, 0, len(from.Members))
+func (r *Registry) adopt(from apiwire.Pool) {
+	allowed := make([]apiwire.PoolMember, 0, len(from.Members))
 	for _, m := range from.Members {
 		if m.DeclaredRPS > 0 && r.checkAddress(m.Address) == nil { // a static member has no declared rate
 			allowed = append(allowed, m)
@@ -43,7 +43,7 @@ func (r *Registry) adopt(from api.Pool) {
 			if p.find(m.ID) != nil {
 				continue
 			}
-			reg := api.Registration{
+			reg := apiwire.Registration{
 				MemberID: m.ID, Address: m.Address, CapacityRPS: m.DeclaredRPS, MaxConcurrent: m.DeclaredMaxConcurrent,
 				HeartbeatIntervalSeconds: m.HeartbeatIntervalSeconds,
 			}

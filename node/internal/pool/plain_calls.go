@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 )
 
 // This file has the rules for plain calls, and connects the members to refusals.Subjects.

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
-	"github.com/aquifer-fleet/aquifer/node/worker"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 )
 
 // This file connects the members to package promptcache, which has the policy.

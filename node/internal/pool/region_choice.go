@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 )
 
 // A call goes to another region in one of two ways:

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
 )
 
 // contendedFor is how long a member has no spare capacity after a call could not start. A waiting call asks again within maxRecheck.

@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 )
 
 // promptRejection is the time within which a 503 that states no reason counts as a rejection. A later one may come from a gateway

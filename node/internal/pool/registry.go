@@ -13,14 +13,14 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/pace"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
 const (
@@ -156,7 +156,7 @@ func (r *Registry) update(id string, edit func(p *pool, now time.Time)) {
 func (r *Registry) refresh(id string) { r.update(id, func(*pool, time.Time) {}) }
 
 // Register adds a member, or records its heartbeat and updates it. The caller has validated the registration's fields.
-func (r *Registry) Register(id string, reg api.Registration) (err error) {
+func (r *Registry) Register(id string, reg apiwire.Registration) (err error) {
 	if err := r.checkAddress(reg.Address); err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func (r *Registry) checkAddress(address string) error {
 }
 
 // register applies a heartbeat that was received at the given time. The caller holds r.mu.
-func (r *Registry) register(id string, p *pool, reg api.Registration, at time.Time) error {
+func (r *Registry) register(id string, p *pool, reg apiwire.Registration, at time.Time) error {
 	m := p.find(reg.MemberID)
 	switch {
 	case m != nil && m.static:

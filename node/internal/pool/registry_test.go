@@ -6,10 +6,10 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
-	"github.com/aquifer-fleet/aquifer/node/queue"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
 )
 
 func newTestRegistry() *Registry {
@@ -22,7 +22,7 @@ func newTestRegistry() *Registry {
 
 func TestHealthOmitsTheQueryOfAnAddress(t *testing.T) {
 	r := newTestRegistry()
-	member := api.Registration{MemberID: "m", Address: "http://member.test/run?key=secret", CapacityRPS: 1, HeartbeatIntervalSeconds: 30}
+	member := apiwire.Registration{MemberID: "m", Address: "http://member.test/run?key=secret", CapacityRPS: 1, HeartbeatIntervalSeconds: 30}
 	if err := r.Register("p", member); err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestHealthOmitsTheQueryOfAnAddress(t *testing.T) {
 func TestRegistryRejectsPoolsAndMembersBeyondItsLimits(t *testing.T) {
 	r := newTestRegistry()
 	register := func(pool, member int) error {
-		return r.Register(fmt.Sprint("p", pool), api.Registration{
+		return r.Register(fmt.Sprint("p", pool), apiwire.Registration{
 			MemberID: fmt.Sprint("m", member), Address: "http://member.test/", CapacityRPS: 1, HeartbeatIntervalSeconds: 30,
 		})
 	}

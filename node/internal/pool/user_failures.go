@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 )
 
 // A request can cause its own failure: llama.cpp responds to a malformed conversation with 500, and a client may give up on a long

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/api"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -17,15 +17,15 @@ import (
 const maxHealthMembers = 1000
 
 // List implements api.Pools.
-func (r *Registry) List() []api.Pool {
-	list := slices.AppendSeq([]api.Pool{}, maps.Values(r.views(math.MaxInt)))
-	slices.SortFunc(list, func(a, b api.Pool) int { return strings.Compare(a.ID, b.ID) })
+func (r *Registry) List() []apiwire.Pool {
+	list := slices.AppendSeq([]apiwire.Pool{}, maps.Values(r.views(math.MaxInt)))
+	slices.SortFunc(list, func(a, b apiwire.Pool) int { return strings.Compare(a.ID, b.ID) })
 	return list
 }
 
 // Health returns the pools entry of GET /health. That route needs no token, so the addresses lack their queries, which may hold keys.
 // A route's backend has no address, and a number in place of its name, which is its URL by default.
-func (r *Registry) Health() api.PoolsByID {
+func (r *Registry) Health() apiwire.PoolsByID {
 	views := r.views(maxHealthMembers)
 	for _, v := range views {
 		for i := range v.Members {
@@ -40,8 +40,8 @@ func (r *Registry) Health() api.PoolsByID {
 }
 
 // views describes the pools that have members or unfinished jobs. It lists at most limit members in total.
-func (r *Registry) views(limit int) api.PoolsByID {
-	views := api.PoolsByID{}
+func (r *Registry) views(limit int) apiwire.PoolsByID {
+	views := apiwire.PoolsByID{}
 	for _, id := range r.ids() {
 		views[id] = r.view(id, limit)
 		limit -= len(views[id].Members)
@@ -89,11 +89,11 @@ func (r *Registry) ids() []string {
 	return slices.Sorted(maps.Keys(r.pools))
 }
 
-func (r *Registry) view(id string, limit int) api.Pool {
+func (r *Registry) view(id string, limit int) apiwire.Pool {
 	share := r.cfg.Share(id)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	v, now := api.Pool{ID: id, Members: []api.PoolMember{}}, time.Now()
+	v, now := apiwire.Pool{ID: id, Members: []apiwire.PoolMember{}}, time.Now()
 	e := r.pools[id]
 	if e == nil {
 		return v
@@ -110,8 +110,8 @@ func (r *Registry) view(id string, limit int) api.Pool {
 	return v
 }
 
-func (m *member) view(share targets.PoolShare, now time.Time) api.PoolMember {
-	v := api.PoolMember{
+func (m *member) view(share targets.PoolShare, now time.Time) apiwire.PoolMember {
+	v := apiwire.PoolMember{
 		ID: m.id, Address: m.location(), Static: m.static, Failing: m.health.down(), Reputation: m.reputation.score,
 		InFlight: m.slots.inFlight, MaxConcurrent: m.shownLimit(share), DeclaredMaxConcurrent: m.slots.declared,
 	}

@@ -3,7 +3,7 @@ package pool
 import (
 	"slices"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 )
 
 // outageOf returns why none of a call's candidates takes calls, or None if one only lacks a slot or quota.

@@ -3,7 +3,7 @@ package pool
 import (
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 )
 
 func TestOutageConcernsOnlyTheCandidates(t *testing.T) {

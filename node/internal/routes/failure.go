@@ -2,8 +2,8 @@ package routes
 
 import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
 // TargetError reports that a job got no response that the node could relay.

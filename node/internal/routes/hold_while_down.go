@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/models/issuers"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 )
 
 // checkHold reports whether the call waits under hold_while_down. Such a call may wait that much longer than max_wait, also

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
 )
 
 // pollTime is how long a response must take to begin for its request to count as a long poll.

@@ -7,11 +7,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/intake"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/admit"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker/payload"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

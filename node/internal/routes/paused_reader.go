@@ -4,9 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // CutPaused implements sink.PausePolicy. A client may pause for as long as that costs nobody a slot.
@@ -30,6 +29,6 @@ func (w *waiter) CutPaused(paused time.Duration, timesOut bool) bool {
 func (w *waiter) slotIsNeeded() bool {
 	q := w.service.cfg.Queue
 	b := q.Forecast(w.lane.Target).Bottleneck
-	targetIsFull := b.Reason == waitreason.Concurrency || b.Reason == waitreason.None && b.Limit == pace.LimitConcurrency
+	targetIsFull := b.Reason == waitreason.Concurrency || b.Reason == waitreason.None && b.Limit == waitreason.LimitConcurrency
 	return b.Reason == waitreason.UserConcurrency || targetIsFull && !q.Exempt(w.lane, w.id)
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
-	"github.com/aquifer-fleet/aquifer/node/worker"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 )
 
 // rejection is a throttled response, which a client gets if the node gives up. It is immutable.

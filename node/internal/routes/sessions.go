@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/internal/mcpwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/mcpwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"

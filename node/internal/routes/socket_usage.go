@@ -10,12 +10,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/wstap"
+	"github.com/aquifer-fleet/aquifer/internal/network/wstap"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
-	"github.com/aquifer-fleet/aquifer/node/internal/models/socketmeter"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/socketmeter"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
-	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // Stats is the state of a route.

@@ -5,9 +5,9 @@ import (
 	"errors"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
-	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/placement"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/stickycookie"
 	"github.com/aquifer-fleet/aquifer/node/job"

@@ -8,13 +8,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/accesslog"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/traffic"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/pace"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
 // describeTraffic returns what is known of a request when it arrives.
@@ -120,7 +121,7 @@ func (s *Service) Traffic() (reports []trafficwire.Route) {
 func (s *Service) limitOf(route *routing.Route, waiting bool) trafficwire.Limit {
 	view, _, _ := s.cfg.Queue.View(route.Target(), 0) // zero for an unused target
 	slots := view.Limits.MaxConcurrent
-	limit := trafficwire.Limit{Name: pace.LimitConcurrency, MaxConcurrent: int(slots.Value)}
+	limit := trafficwire.Limit{Name: waitreason.LimitConcurrency, MaxConcurrent: int(slots.Value)}
 	switch slots.Source {
 	case pace.SourceConfigured:
 	case pace.SourceAuto:

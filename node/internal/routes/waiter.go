@@ -7,13 +7,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/disk/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/traffic"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )

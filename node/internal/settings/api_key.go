@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/aquifer-fleet/aquifer/internal/textfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )

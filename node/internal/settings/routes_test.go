@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
-	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 func configWithRoutes(t *testing.T, file string, env ...string) (node.Config, []node.Warning, error) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
 )
 
 func TestFractionalSettings(t *testing.T) {

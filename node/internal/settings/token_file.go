@@ -3,7 +3,7 @@ package settings
 import (
 	"fmt"
 
-	"github.com/aquifer-fleet/aquifer/internal/tokenfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/tokenfile"
 )
 
 // readTokenFile returns the entries of a file.

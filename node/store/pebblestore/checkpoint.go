@@ -3,7 +3,7 @@ package pebblestore
 import (
 	"context"
 
-	"github.com/aquifer-fleet/aquifer/internal/purge"
+	"github.com/aquifer-fleet/aquifer/internal/disk/purge"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
-	"github.com/aquifer-fleet/aquifer/internal/purge"
+	"github.com/aquifer-fleet/aquifer/internal/disk/purge"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/stopwatch"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
+	"github.com/aquifer-fleet/aquifer/internal/caller"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/keyclaim"
@@ -69,7 +69,7 @@ func (s *Store) add(ctx context.Context, j *job.Job, at start, d store.Durabilit
 		return store.Inserted{}, s.abort(c, err)
 	}
 	// Only a failure of the whole store can now reject the job, so the next job of a bulk request cannot leave a gap.
-	bulk.TicketOf(ctx).Leave(bulk.Store)
+	caller.Numbered(ctx)
 	entry.Order, err = s.await(ctx, c)
 	s.reclaimer.inserted.Store(true)
 	if err == nil && !former.ID.IsZero() {

@@ -27,8 +27,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
-	"github.com/aquifer-fleet/aquifer/internal/private"
-	"github.com/aquifer-fleet/aquifer/internal/purge"
+	"github.com/aquifer-fleet/aquifer/internal/disk/private"
+	"github.com/aquifer-fleet/aquifer/internal/disk/purge"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/aquifer-fleet/aquifer/internal/purge"
+	"github.com/aquifer-fleet/aquifer/internal/disk/purge"
 )
 
 // contentKinds are the kinds of key whose values hold parts of a request or a response. The other kinds hold only IDs, hashes,

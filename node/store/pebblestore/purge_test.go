@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/purge"
-	"github.com/aquifer-fleet/aquifer/internal/purge/purgetest"
+	"github.com/aquifer-fleet/aquifer/internal/disk/purge"
+	"github.com/aquifer-fleet/aquifer/internal/disk/purge/purgetest"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/aquifer-fleet/aquifer/internal/private"
+	"github.com/aquifer-fleet/aquifer/internal/disk/private"
 )
 
 // maxBallastBytes is enough to record about a thousand interrupted attempts without a checkpoint.

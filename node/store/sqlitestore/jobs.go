@@ -7,7 +7,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
+	"github.com/aquifer-fleet/aquifer/internal/caller"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/keyclaim"
@@ -72,7 +72,7 @@ func (s *Store) insert(ctx context.Context, r record, d store.Durability) (store
 	if err != nil {
 		return got, err
 	}
-	bulk.TicketOf(ctx).Leave(bulk.Store)
+	caller.Numbered(ctx)
 	if durability == store.Sync {
 		if err := s.Sync(ctx); err != nil {
 			return store.Inserted{}, err

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/worker/webhook"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/sqlitestore"
-	"github.com/aquifer-fleet/aquifer/node/webhook"
 )
 
 // The columns that later versions of the legacy table added, in order.

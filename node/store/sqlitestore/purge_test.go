@@ -11,8 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/aquifer-fleet/aquifer/internal/purge"
-	"github.com/aquifer-fleet/aquifer/internal/purge/purgetest"
+	"github.com/aquifer-fleet/aquifer/internal/disk/purge"
+	"github.com/aquifer-fleet/aquifer/internal/disk/purge/purgetest"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/sqlitestore"

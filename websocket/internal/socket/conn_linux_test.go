@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/aquifer-fleet/aquifer/internal/unsent"
+	"github.com/aquifer-fleet/aquifer/internal/network/unsent"
 )
 
 func TestBothEndsBoundTheKernelsUnsentBytes(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/aquifer-fleet/aquifer/internal/cafile"
+	"github.com/aquifer-fleet/aquifer/internal/network/cafile"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/aquifer-fleet/aquifer/internal/wstap"
+	"github.com/aquifer-fleet/aquifer/internal/network/wstap"
 )
 
 // maxSettleBytes bounds what AwaitClose reads ahead. A server that sends more has accepted its client.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/aquifer-fleet/aquifer/internal/unsent"
+	"github.com/aquifer-fleet/aquifer/internal/network/unsent"
 )
 
 const (

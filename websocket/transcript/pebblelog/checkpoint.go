@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/aquifer-fleet/aquifer/internal/private"
-	"github.com/aquifer-fleet/aquifer/internal/purge"
+	"github.com/aquifer-fleet/aquifer/internal/disk/private"
+	"github.com/aquifer-fleet/aquifer/internal/disk/purge"
 )
 
 // Checkpoint creates a directory that can serve as Config.Dir, with every entry that was acknowledged before the call and no

@@ -12,9 +12,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
-	"github.com/aquifer-fleet/aquifer/internal/failstop"
-	"github.com/aquifer-fleet/aquifer/internal/private"
-	"github.com/aquifer-fleet/aquifer/internal/purge"
+	"github.com/aquifer-fleet/aquifer/internal/disk/failstop"
+	"github.com/aquifer-fleet/aquifer/internal/disk/private"
+	"github.com/aquifer-fleet/aquifer/internal/disk/purge"
 )
 
 const (

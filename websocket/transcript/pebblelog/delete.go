@@ -3,8 +3,8 @@ package pebblelog
 import (
 	"context"
 
-	"github.com/aquifer-fleet/aquifer/internal/transcriptmove"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
 
 // Delete implements transcript.Deleter.

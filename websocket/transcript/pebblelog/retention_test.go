@@ -5,8 +5,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/aquifer-fleet/aquifer/websocket/internal/transcripttest"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
-	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcripttest"
 )
 
 func TestMaxBytes(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/valkey-io/valkey-go"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/transcripttest"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
-	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcripttest"
 )
 
 var oldKey, newKey = strings.Repeat("o", 32), strings.Repeat("n", 32)

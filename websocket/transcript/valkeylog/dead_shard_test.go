@@ -4,10 +4,10 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
 	"github.com/aquifer-fleet/aquifer/internal/chans"
-	"github.com/aquifer-fleet/aquifer/internal/valkeyscript/slottest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/slottest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 

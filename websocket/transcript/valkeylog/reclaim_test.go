@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/transcripttest"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
-	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcripttest"
 )
 
 const maxMemory = 16 << 20

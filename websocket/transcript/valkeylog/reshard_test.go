@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/internal/valkeyscript/slottest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/slottest"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 

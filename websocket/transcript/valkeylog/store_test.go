@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/transcripttest"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
-	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcripttest"
 )
 
 func TestMain(m *testing.M) { valkeytest.Main(m) }

@@ -12,8 +12,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/batchwire"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 )
 
 const (

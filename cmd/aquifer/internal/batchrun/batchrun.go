@@ -13,7 +13,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/aquifer-fleet/aquifer/internal/textfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 )
 
 // Options describe a run.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/aquifer-fleet/aquifer/internal/batchwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 )
 
 var summarize = Prompt{API: OpenAI, Model: "m", Template: "Summarize: {text}"}

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/batchwire"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 )
 
 const (

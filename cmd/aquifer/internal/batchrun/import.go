@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/internal/batchwire"
-	"github.com/aquifer-fleet/aquifer/internal/textfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
+	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 )
 
 // importer moves what only the previous output has into the journal: the user's edits, and the results of an output that was copied

@@ -12,7 +12,7 @@ import (
 
 	"github.com/xuri/excelize/v2"
 
-	"github.com/aquifer-fleet/aquifer/internal/textfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 )
 
 // The columns of a result, which follow the input's.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/internal/textfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 )
 
 var (

@@ -12,7 +12,7 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/aquifer-fleet/aquifer/internal/textfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 )
 
 // jsonReader reads objects as rows: from lines, from an array, or from one object that holds the whole table.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/batchwire"
-	"github.com/aquifer-fleet/aquifer/node/pace"
+	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 )
 
 const (
@@ -17,7 +17,7 @@ const (
 
 // statedLimits are the limits whose rate is configured or reported. The node searches for the rate of the others, so theirs predicts
 // nothing.
-var statedLimits = []string{pace.LimitQuota, pace.LimitRate, pace.LimitCost}
+var statedLimits = []string{waitreason.LimitQuota, waitreason.LimitRate, waitreason.LimitCost}
 
 // timeLeft returns how long the given number of lines will take, or 0 if that is not known.
 func (s *sender) timeLeft(lines int) time.Duration {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/llmsim"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
 	"github.com/aquifer-fleet/aquifer/node"
 )
 

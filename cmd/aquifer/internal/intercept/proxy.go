@@ -17,8 +17,8 @@ import (
 
 	"golang.org/x/net/http/httpproxy"
 
-	"github.com/aquifer-fleet/aquifer/internal/sigv4"
-	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/internal/network/egress"
+	"github.com/aquifer-fleet/aquifer/internal/wire/sigv4"
 )
 
 // maxCallBytes is the default max_body of a route. A larger request is the upload of a file.

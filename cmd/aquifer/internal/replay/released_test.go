@@ -30,7 +30,7 @@ func TestFileOfV0100IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0
 func TestFileOfV0110IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.11.0.responses") }
 func TestFileOfV0120IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.12.0.responses") }
 
-// The scripts under node/internal/systemtest/storage/testdata/released made these files with real runs. They must never change.
+// The scripts under node/systemtest/storage/testdata/released made these files with real runs. They must never change.
 func checkReleasedFile(t *testing.T, path string) {
 	data, err := os.ReadFile(path)
 	if err != nil {

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/replay"
+	"github.com/aquifer-fleet/aquifer/internal/network/wstap"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
-	"github.com/aquifer-fleet/aquifer/internal/sigv4"
-	"github.com/aquifer-fleet/aquifer/internal/wstap"
+	"github.com/aquifer-fleet/aquifer/internal/wire/sigv4"
 )
 
 // maxRequestBytes is the largest max_body of a route.

@@ -10,7 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/aquifer-fleet/aquifer/internal/textfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 )
 
 // routeDefaults apply to each route unless a command sets the key. A command has no other provider to fall back on, so its calls

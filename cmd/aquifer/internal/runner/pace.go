@@ -5,20 +5,20 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // limitNames names each limit as the user of aquifer run knows it.
 var limitNames = map[string]string{
-	pace.LimitPaused:      "a pause",
-	pace.LimitRate:        "--rps",
-	pace.LimitConcurrency: "--max-concurrent",
-	pace.LimitCost:        "--tpm",
-	pace.LimitSlowdown:    "429s or errors",
-	pace.LimitRamp:        "warm-up",
-	pace.LimitBackoff:     "retries",
-	pace.LimitPromptCache: "the prompt cache",
+	waitreason.LimitPaused:      "a pause",
+	waitreason.LimitRate:        "--rps",
+	waitreason.LimitConcurrency: "--max-concurrent",
+	waitreason.LimitCost:        "--tpm",
+	waitreason.LimitSlowdown:    "429s or errors",
+	waitreason.LimitRamp:        "warm-up",
+	waitreason.LimitBackoff:     "retries",
+	waitreason.LimitPromptCache: "the prompt cache",
 }
 
 // formatPace returns the rate at which calls start and what limits it, or "" if that is not known. The time until the queue is
@@ -28,7 +28,7 @@ func formatPace(b client.Bottleneck) string {
 		b = client.Bottleneck{Limit: b.WaitReason}
 	}
 	limit := cmp.Or(limitNames[b.Limit], b.Limit)
-	if b.Limit == pace.LimitQuota {
+	if b.Limit == waitreason.LimitQuota {
 		limit = "API quota (" + strings.ReplaceAll(b.Quota.Name, "_", " ") + ")"
 	}
 	switch perMinute := b.RPS * 60; {

@@ -17,8 +17,8 @@ import (
 	"github.com/go-json-experiment/json"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/replay"
-	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
-	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpserver"
+	"github.com/aquifer-fleet/aquifer/internal/wire/sdkerror"
 )
 
 // session is the node's side of one command. It serves the command's listener.
@@ -110,7 +110,7 @@ func (s *session) start(files []*os.File) error {
 	if err != nil {
 		return err
 	}
-	s.server = api.NewServer(handler, slog.New(slog.DiscardHandler))
+	s.server = httpserver.NewServer(handler, slog.New(slog.DiscardHandler))
 	requests, cancel := context.WithCancel(context.Background())
 	s.server.BaseContext, s.closeSockets = func(net.Listener) context.Context { return requests }, cancel
 	go func() { _ = s.server.Serve(listener) }() // until stop

@@ -8,9 +8,9 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
-	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
+	"github.com/aquifer-fleet/aquifer/internal/wire/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/batchwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 

@@ -8,11 +8,11 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/admit"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
 // Controller implements intake.Admission. It checks the node's resources, the user's pending webhooks and the target's backlog.
@@ -49,7 +49,7 @@ func (c *Controller) AdmitUser(r *job.Request) error {
 			return c.Refuse(&fault.Error{
 				Kind:   fault.Overloaded,
 				Detail: fmt.Sprintf("the receiver of webhook_url is down, and held webhooks take %d bytes of the store, the limit is %d", bytes, share),
-				Limit:  &fault.Limit{Reason: admit.WebhookBacklog, Limit: int64(held) * share / bytes, Current: int64(held)},
+				Limit:  &fault.Limit{Reason: fault.WebhookBacklog, Limit: int64(held) * share / bytes, Current: int64(held)},
 			})
 		}
 	}

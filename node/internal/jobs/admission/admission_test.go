@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/admit"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/admit"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/pace"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
 // BenchmarkAdmission measures admitting one request to a target under pressure, without the store. It covers a user with

@@ -8,6 +8,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/aquifer-fleet/aquifer/internal/caller"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
@@ -42,7 +43,7 @@ type ticketKey struct{}
 
 // Context returns the context under which the job must be submitted.
 func (t *Ticket) Context(ctx context.Context) context.Context {
-	return context.WithValue(ctx, ticketKey{}, t)
+	return caller.OnNumbered(context.WithValue(ctx, ticketKey{}, t), func() { t.Leave(Store) })
 }
 
 // TicketOf returns the ticket of a submission, or nil.

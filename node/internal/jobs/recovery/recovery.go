@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/payload"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker/payload"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
-	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
 // Queue is the part of *queue.Queue that recovery fills. That type would make this package compile its generic code.

@@ -5,9 +5,9 @@ package runner
 import (
 	"context"
 
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/queue"
-	"github.com/aquifer-fleet/aquifer/node/worker"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 )
 
 // Jobs runs the attempts of the job queue.

@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/retry"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/queue"
-	"github.com/aquifer-fleet/aquifer/node/retry"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 

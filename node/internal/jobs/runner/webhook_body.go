@@ -5,9 +5,9 @@ import (
 	"context"
 	"io"
 
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
-	"github.com/aquifer-fleet/aquifer/node/webhook"
+	"github.com/aquifer-fleet/aquifer/internal/disk/tempfile"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker/webhook"
 )
 
 // outgoing is the body of one delivery attempt. A large one waits for its receiver in a file, and then needs no memory.

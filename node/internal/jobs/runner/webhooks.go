@@ -7,19 +7,19 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/crashpoint"
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/internal/disk/tempfile"
+	"github.com/aquifer-fleet/aquifer/internal/network/fence"
+	"github.com/aquifer-fleet/aquifer/node/internal/crashpoint"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/signing"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/sendlimit"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker/webhook"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/pace"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 	"github.com/aquifer-fleet/aquifer/node/store"
-	"github.com/aquifer-fleet/aquifer/node/webhook"
-	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
 // maxSocketWait is how long a delivery waits for a file descriptor before it returns to its queue.

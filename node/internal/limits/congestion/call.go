@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
 )
 
 // lane is the room that a call takes.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 )
 
 // backlog gives the workers requests that have not passed the node, and that take them the given time.

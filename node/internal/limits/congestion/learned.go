@@ -3,7 +3,7 @@ package congestion
 import (
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
 )
 
 // Learned is what a node has learned about a backend. A member that takes over the backend's calls starts from it.

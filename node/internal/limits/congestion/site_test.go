@@ -7,8 +7,8 @@ import (
 	"sort"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 )
 
 const ms = time.Millisecond

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/patience"
 )
 

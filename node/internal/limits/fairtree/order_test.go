@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
 )
 
 func TestNewestCallStartsFirstOnlyWhileAFlowOverflows(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 )
 
 func expectRatio(t *testing.T, a, b time.Duration, least, most float64) {

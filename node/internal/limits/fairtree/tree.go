@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
 )
 
 // NormalRank is the Call.Rank of a call without a priority.

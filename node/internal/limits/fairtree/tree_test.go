@@ -10,8 +10,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
 )
 
 // model compares a Tree with plain lists. Call.URL numbers the calls by arrival.

@@ -8,8 +8,8 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/waitreason"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"io"
 	"maps"
 
+	"github.com/aquifer-fleet/aquifer/internal/network/wstap"
 	"github.com/aquifer-fleet/aquifer/internal/provider/objects"
-	"github.com/aquifer-fleet/aquifer/internal/wstap"
 )
 
 // maxMessageBytes fits the 15 MiB of audio that OpenAI accepts in one message.

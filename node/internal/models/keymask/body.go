@@ -7,8 +7,8 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/aquifer-fleet/aquifer/internal/network/egress"
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
-	"github.com/aquifer-fleet/aquifer/node/egress"
 )
 
 // body masks a response's body as it is read, and then its trailer. It holds back only the bytes that may be the start of the key, so

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

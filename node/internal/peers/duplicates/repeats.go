@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/liveness"
+	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

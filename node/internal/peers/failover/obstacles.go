@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/display"
-	"github.com/aquifer-fleet/aquifer/node/hostname"
+	"github.com/aquifer-fleet/aquifer/internal/network/hostname"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/intake"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/earlycopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/earlycopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/results"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/results"
 )
 
 // Claims claims idempotency keys in the shared store before their jobs are stored. It implements intake.Region.

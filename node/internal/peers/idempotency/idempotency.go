@@ -9,9 +9,9 @@ import (
 	"iter"
 	"sync"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/tempfile"
+	"github.com/aquifer-fleet/aquifer/internal/disk/tempfile"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/results"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/results"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 

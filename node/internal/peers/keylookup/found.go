@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

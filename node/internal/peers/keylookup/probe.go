@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/dialerr"
-	"github.com/aquifer-fleet/aquifer/internal/liveness"
+	"github.com/aquifer-fleet/aquifer/internal/network/dialerr"
+	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"

@@ -3,7 +3,7 @@ package membership
 import (
 	"context"
 
-	"github.com/aquifer-fleet/aquifer/node/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
 	"github.com/aquifer-fleet/aquifer/cluster/valkey"
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
 )
 
 // gossipPropagation is a generous bound on the time that gossip takes to reach all members.

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/node/api"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -30,16 +30,16 @@ func (c *Cluster) routingKeyOf(j *job.Job) string {
 }
 
 // Owner returns the node to which ToOwner would forward a job with the user's own idempotency scope.
-func (c *Cluster) Owner(ctx context.Context, userID string) (api.Owner, error) {
+func (c *Cluster) Owner(ctx context.Context, userID string) (apiwire.Owner, error) {
 	o, err := c.owners.Of(ctx, userID, nil)
 	var unsettled *cluster.UnsettledError
 	switch {
 	case errors.As(err, &unsettled), errors.Is(err, cluster.ErrNobody):
-		return api.Owner{}, fault.New(fault.Unavailable, "%v", err)
+		return apiwire.Owner{}, fault.New(fault.Unavailable, "%v", err)
 	case err != nil:
-		return api.Owner{}, err
+		return apiwire.Owner{}, err
 	}
-	return api.Owner{ID: o.ID, Address: o.Address, Local: o.Local}, nil
+	return apiwire.Owner{ID: o.ID, Address: o.Address, Local: o.Local}, nil
 }
 
 // OwnerOfJob returns the ID of the member that owns a job's tenant, other than those in skip. Its errors are those of
@@ -92,7 +92,7 @@ func (c *Cluster) ToHolder(w http.ResponseWriter, r *http.Request, id job.ID) in
 	case "response":
 		call.Feature, call.ExtraWait = "resumable responses", relay.MaxWait
 	}
-	if strings.HasPrefix(r.URL.Path, api.HeadersPrefix) {
+	if strings.HasPrefix(r.URL.Path, apiwire.HeadersPrefix) {
 		call.Feature, call.Body = "a redrive with headers", cluster.ReplayableBody(r)
 	}
 	return c.forwarder.ToHolder(w, r, call, func(member string) bool { return job.TagOf(member) == id.NodeTag() })

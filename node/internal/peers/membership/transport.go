@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/internal/bundle"
+	"github.com/aquifer-fleet/aquifer/internal/network/bundle"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 )
 

@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/dialerr"
-	"github.com/aquifer-fleet/aquifer/internal/httpjson"
-	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/internal/network/dialerr"
+	"github.com/aquifer-fleet/aquifer/internal/network/egress"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/hostname"
+	"github.com/aquifer-fleet/aquifer/internal/network/hostname"
 )
 
 // congestedFor is how long a late connection explains other slow dials.

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
-	"github.com/aquifer-fleet/aquifer/internal/harness"
+	"github.com/aquifer-fleet/aquifer/internal/testkit/harness"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 )
 
 func TestBatchIsFoundBeforeItsTakeover(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 )
 
 func TestNodeIsNotClearedWhileItsWorkMayBeOnlyInValkey(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/valkey-io/valkey-go"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
 )
 
 // CopiesOf returns how many copies with work left a node of any region has, and whether other nodes have taken over all that it had.

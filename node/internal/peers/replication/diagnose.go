@@ -1,7 +1,7 @@
 package replication
 
 import (
-	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
 )
 
 // nearlyFullPercent is also the threshold of the alert AquiferValkeyNearlyFull.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/earlycopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/earlycopy"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )

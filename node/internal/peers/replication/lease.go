@@ -12,8 +12,8 @@ import (
 
 	"github.com/valkey-io/valkey-go"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

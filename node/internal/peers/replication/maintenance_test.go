@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
-	"github.com/aquifer-fleet/aquifer/internal/valkeyscript/slottest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/slottest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
-	"github.com/aquifer-fleet/aquifer/internal/backup"
+	"github.com/aquifer-fleet/aquifer/internal/disk/backup"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/internal/valkeyscript/slottest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/slottest"
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 

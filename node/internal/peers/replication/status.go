@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/aquifer-fleet/aquifer/node/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 )
 
 // state says whether new jobs get a copy, and if not, why.
@@ -72,12 +72,12 @@ func (r *Replicator) setState(s state, cause error) {
 }
 
 // Status returns the replication entry of GET /health.
-func (r *Replicator) Status() api.Replication {
+func (r *Replicator) Status() apiwire.Replication {
 	name := r.state().String()
 	if r.superseded.Err() != nil {
 		name = "superseded"
 	}
-	return api.Replication{
+	return apiwire.Replication{
 		State: name, Encrypted: len(r.cfg.Keys) > 0, JobsWithoutCopy: r.withoutCopy(), UnreadableCopies: r.unreadableCopies(),
 		JobsToAdopt: r.lease.view.Load().inbox,
 	}

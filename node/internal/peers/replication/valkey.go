@@ -11,8 +11,8 @@ import (
 
 	"github.com/valkey-io/valkey-go"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
 )
 
 const (

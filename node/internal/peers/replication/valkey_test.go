@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/link"
-	"github.com/aquifer-fleet/aquifer/cluster/valkey/valkeytest"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"

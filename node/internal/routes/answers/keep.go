@@ -8,8 +8,8 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
 )
 
 const (

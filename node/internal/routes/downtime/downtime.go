@@ -12,7 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/aquifer-fleet/aquifer/internal/private"
+	"github.com/aquifer-fleet/aquifer/internal/disk/private"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/internal/network/egress"
 )
 
 // lifetime ends a hop with its attempt's context and deadline, unless the hop has become a WebSocket.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
+	"github.com/aquifer-fleet/aquifer/internal/wire/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/connlimit"

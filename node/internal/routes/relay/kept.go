@@ -5,8 +5,8 @@ import (
 	"context"
 	"io"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
 )
 
 // fillSize is small, because each open stream has such a buffer.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
 // Observer learns of the attempts of a waiter's job before the waiter's State shows them. It also learns the rest of an attempt

@@ -1,8 +1,8 @@
 package relay
 
 import (
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
-	"github.com/aquifer-fleet/aquifer/node/worker"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 )
 
 // webReadAhead covers a page or a script. Reading further ahead of a large download would free no slot.

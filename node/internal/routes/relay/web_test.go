@@ -14,12 +14,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
-	"github.com/aquifer-fleet/aquifer/node/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/internal/network/egress"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay/sink"
-	"github.com/aquifer-fleet/aquifer/node/worker"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 )
 
 // visit is a request whose seed decides what the backend and the visitor do.

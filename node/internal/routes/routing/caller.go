@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 	"slices"
 
-	"github.com/aquifer-fleet/aquifer/internal/sigv4"
+	"github.com/aquifer-fleet/aquifer/internal/wire/sigv4"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

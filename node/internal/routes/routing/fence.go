@@ -7,7 +7,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
+	"github.com/aquifer-fleet/aquifer/internal/network/fence"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -10,13 +10,14 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/aquifer-fleet/aquifer/internal/mcpwire"
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
 	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"
-	"github.com/aquifer-fleet/aquifer/internal/sigv4"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/callclass"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+	"github.com/aquifer-fleet/aquifer/internal/wire/callclass"
+	"github.com/aquifer-fleet/aquifer/internal/wire/mcpwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/sigv4"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -90,7 +91,7 @@ func (r *Route) inspectPlain(c *job.Call, q *job.Request, content []byte) {
 	}
 	for _, h := range q.Headers {
 		if isCookie(h) {
-			c.Cookies = c.Cookies.Add(h.Value)
+			c.Cookies = string(fairtree.Cookies(c.Cookies).Add(h.Value))
 		}
 	}
 }

@@ -3,8 +3,8 @@ package stats
 import (
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
-	"github.com/aquifer-fleet/aquifer/node/pace"
 )
 
 // Health says whether a backend takes calls, or why it is unhealthy. The values appear in GET /routes.

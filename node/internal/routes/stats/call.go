@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
 // Call counts one call whose client waits.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/worker"
 )
 
 func TestTalliesKeepTheMostRecentlyUsed(t *testing.T) {

@@ -10,10 +10,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/testkit/metrictest"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/metrictest"
-	"github.com/aquifer-fleet/aquifer/node/pace"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
 func jobOf(user string) *job.Job { return &job.Job{Request: job.Request{UserID: user}} }

@@ -1,8 +1,8 @@
 package load
 
 import (
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/queue"
 )
 
 // Queue is the part of *queue.Queue that a report reads. That type would make this package compile its generic code.

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpjson"
-	"github.com/aquifer-fleet/aquifer/internal/sdkerror"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/internal/wire/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 

@@ -10,9 +10,9 @@ import (
 	"maps"
 	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/internal/httpcopy"
-	"github.com/aquifer-fleet/aquifer/internal/sends"
-	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/internal/network/egress"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/network/sends"
 )
 
 // MaxReceiverBytes is how much of a webhook receiver's response is read. Only the status and the headers matter, but a

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/fleetwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
 )
 
 func TestOnlyADistantValkeyOfASiteIsReported(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/egress"
+	"github.com/aquifer-fleet/aquifer/internal/network/egress"
 	"github.com/aquifer-fleet/aquifer/websocket"
 )
 

@@ -5,8 +5,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/admit"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/admit"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/pebblelog"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/valkeylog"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
 )
 
 // A path may hold a secret, such as the token of a feed or a webhook. The label of a kind therefore shows a word only if all its requests

@@ -3,7 +3,7 @@ package traffic
 import (
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
 )
 
 const (

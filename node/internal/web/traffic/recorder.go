@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
-	"github.com/aquifer-fleet/aquifer/internal/useragent"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
+	"github.com/aquifer-fleet/aquifer/internal/network/useragent"
+	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/kinds"
+	"github.com/aquifer-fleet/aquifer/internal/kinds"
+	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
 )
 
 // A merged report has shownRows rows of each dimension, and a history of chartedKinds kinds.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
-	"github.com/aquifer-fleet/aquifer/internal/useragent"
+	"github.com/aquifer-fleet/aquifer/internal/network/useragent"
+	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
 )
 
 // summary describes the state of a route in a few sentences.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/internal/trafficwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/fence"
+	"github.com/aquifer-fleet/aquifer/internal/network/fence"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/display"
+	"github.com/aquifer-fleet/aquifer/internal/wire/l8crypto"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/discovery"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/l8crypto"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 )

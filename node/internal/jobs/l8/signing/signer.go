@@ -21,8 +21,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
+	"github.com/aquifer-fleet/aquifer/internal/wire/l8crypto"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/discovery"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/l8crypto"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/l8crypto"
+	"github.com/aquifer-fleet/aquifer/internal/wire/l8crypto"
 )
 
 // The node does not log errOtherOrigin, so a mistake in a handwritten file must cause another error.

@@ -1,0 +1,85 @@
+package diagnosis
+
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/redirect"
+)
+
+// Survey is what one node has collected from the fleet.
+type Survey struct {
+	Now  time.Time
+	Self Node
+	// Scope selects the nodes whose outages and conditions count. The default is all.
+	Scope fanout.Scope
+	// Nodes holds the nodes that have responded, including Self, and Absent the other known ones. Both are ordered by ID.
+	Nodes  []Node
+	Absent []Absent
+	// Failures holds the addresses in Self's list of regions that have not responded.
+	Failures []Failure
+}
+
+// Checks is what a node reports about itself. An earlier release reports none, so that Version is empty.
+type Checks struct {
+	fleetwire.Findings // of its features
+
+	Version  string `json:"version"`
+	Region   string `json:"region"`
+	Jobs     int    `json:"jobs"`
+	Drained  bool   `json:"drained"` // its region is
+	NotReady string `json:"not_ready"`
+	// Tokens says whether it requires tokens. A node of v0.12.0 reports nil.
+	Tokens *bool `json:"tokens,omitzero"`
+	// StoreFull means that its store has reached its size limit.
+	StoreFull  bool        `json:"store_full,omitzero"`
+	Conditions []Condition `json:"conditions,omitempty"`
+	// DownHosts has the data of Outages, with an element for each target and each receiver.
+	DownHosts []fleetwire.DownHost `json:"down_hosts,omitempty"`
+	// Valkey maps the address of each Valkey that the node uses to its error, or to "".
+	Valkey map[string]string `json:"valkey"`
+	// CutOff lists the addresses to which only its peers can connect.
+	CutOff []string `json:"cut_off"`
+
+	// These list members of its cluster: the present ones, the crashed ones, and those with other files.
+	Members   []string `json:"members"`
+	Vanished  []string `json:"vanished"`
+	Differing []string `json:"differing"`
+	// Digests maps a part of the configuration to its digests. Two nodes agree if they have one in common.
+	Digests map[string][]string `json:"digests"`
+
+	// Setting names the variable that lists the node's regions.
+	Setting        string         `json:"setting"`
+	DiscoveryError string         `json:"discovery_error"`
+	Census         []census.Entry `json:"census"`
+}
+
+// Node is a node that has responded.
+type Node struct {
+	Checks
+	ID       string
+	Draining bool
+	// ListedAs is the region under which Self has found it, or empty if Self knows it only as a member.
+	ListedAs string
+	// Sees holds the other regions that it lists.
+	Sees map[string]redirect.State
+}
+
+// Absent is a node that has not responded. If the census lacks it, its Entry has only an ID and a region.
+type Absent struct {
+	census.Entry
+	// Listed means that its cluster counts it as a member. Rejection is set if it has rejected a peer's signature.
+	Listed    bool
+	Rejection string
+	// Copies counts its jobs that wait in Valkey. TakenOver means that other nodes have taken all that did.
+	Copies    int
+	TakenOver bool
+}
+
+// Failure is a listed address that has not responded with a report.
+type Failure struct {
+	Region, URL, Error string
+	Rejected           bool // it has rejected Self's signature
+}

@@ -1,0 +1,52 @@
+package fleet
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/display"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+)
+
+// serveForget gives up what an absent node holds.
+func (s *Service) serveForget(w http.ResponseWriter, r *http.Request) {
+	e, known := s.Census.Find(r.PathValue("node"))
+	if !known && e.ID != s.NodeID {
+		httpjson.Error(w, http.StatusNotFound, fmt.Sprintf("node must be the ID of a node that the fleet has seen in the last 24 hours, got %.64q", e.ID))
+		return
+	}
+	if err := s.checkForgettable(r.Context(), e); err != nil {
+		httpjson.Error(w, http.StatusConflict, err.Error())
+		return
+	}
+	s.Census.Record(census.Released|census.Dead, e.Region, e.ID)
+	s.Census.Flush(r.Context())
+	if e.Has(census.TakenOver) {
+		e.Jobs = e.Uncopied
+	}
+	httpjson.Write(w, http.StatusOK, client.ForgottenNode{Node: e.ID, Jobs: e.Jobs, ReportedAt: e.At})
+}
+
+func (s *Service) checkForgettable(ctx context.Context, e census.Entry) error {
+	if s.Census.Cluster == nil || e.Region != s.Census.Region {
+		if e.Fresh(time.Now()) && !e.Stopped {
+			return fmt.Errorf("node %q has reported in the last 30 s, and may be running; stop it, and try again after that time", e.ID)
+		}
+	} else if responds, _ := s.Census.Probe(ctx, e.ID, e.Address); responds {
+		return fmt.Errorf("node %q is running; stop it before you forget it", e.ID)
+	}
+	if e.ID == s.NodeID {
+		return fmt.Errorf("node %q is running, and cannot forget itself", e.ID)
+	}
+	if s.Copies != nil {
+		if waiting, _ := s.Copies(ctx, e.Region, e.ID); waiting > 0 {
+			return fmt.Errorf("node %q has jobs in Valkey (%d), which can still run; first run `aquifer cluster takeover %s`",
+				e.ID, waiting, display.ShellWord(e.ID))
+		}
+	}
+	return ctx.Err()
+}

@@ -1,0 +1,139 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+)
+
+// minPeerTop is how many targets a peer lists at least, so that a sum has the backlogs that are small on some nodes.
+const minPeerTop = 200
+
+// targetReport is the body of GET /targets.
+type targetReport struct {
+	Targets []summedTarget `json:"targets"`
+	Total   *int           `json:"total,omitzero"` // the number of targets before top was applied
+	pauses.Status
+	coverage
+}
+
+// summedTarget is a target of one node, or the sum over several.
+type summedTarget struct {
+	apiwire.Target
+	// PausedNodes counts the nodes that have paused the host. State is paused only if all have.
+	PausedNodes int `json:"paused_nodes,omitzero"`
+}
+
+// targets serves GET /targets.
+func (h *handler) targets(w http.ResponseWriter, r *http.Request) int {
+	params := r.URL.Query()
+	top, err := strconv.Atoi(params.Get("top"))
+	if params.Has("top") && (err != nil || top < 1) {
+		return h.fail(w, r, fault.New(fault.Invalid, "top must be a positive integer, got %q", params.Get("top")))
+	}
+	scope, err := fanout.ParseScope(params.Get("scope"), "")
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	contains := strings.ToLower(params.Get("contains"))
+	report := targetReport{Targets: []summedTarget{}, Status: h.Pauses.Paused()}
+	for _, t := range h.Targets.Targets() {
+		if strings.Contains(strings.ToLower(t.Target), contains) || strings.Contains(strings.ToLower(t.Host), contains) {
+			report.Targets = append(report.Targets, summedTarget{Target: t})
+		}
+	}
+	total := len(report.Targets)
+	if scope != "" {
+		forPeers := url.Values{"contains": {contains}}
+		if top > 0 {
+			forPeers.Set("top", strconv.Itoa(max(top, minPeerTop)))
+		}
+		total = max(total, h.addOtherTargets(r.Context(), &report, scope, forPeers))
+	}
+	if top > 0 {
+		slices.SortFunc(report.Targets, func(a, b summedTarget) int {
+			return cmp.Or(cmp.Compare(b.Backlog, a.Backlog), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Target.Target, b.Target.Target))
+		})
+		report.Targets, report.Total = report.Targets[:min(top, len(report.Targets))], &total
+	}
+	return writeJSON(w, http.StatusOK, report)
+}
+
+// addOtherTargets adds the targets of the other nodes in a scope. It returns their number, or a lower bound if a peer has cut its list.
+func (h *handler) addOtherTargets(ctx context.Context, report *targetReport, scope fanout.Scope, params url.Values) (total int) {
+	parts, covered, missing := gather(ctx, h, scope, "/targets?"+params.Encode(), *report)
+	report.coverage, report.Targets = covered, sumTargets(parts, covered.Nodes)
+	for _, part := range parts {
+		missing = append(missing, part.MissingNodes...)
+		if part.Total != nil {
+			total = max(total, *part.Total)
+		}
+	}
+	report.MissingNodes = slices.Compact(slices.Sorted(slices.Values(missing)))
+	return max(total, len(report.Targets))
+}
+
+// sumTargets merges the lists of nodes and regions, in the order of Targets.Targets.
+func sumTargets(parts []targetReport, nodes int) []summedTarget {
+	byName, paused, hasTarget := make(map[[2]string]apiwire.Target), make(map[string]int), make(map[string]bool)
+	var all []apiwire.Target
+	for _, part := range parts {
+		counted := make(map[string]bool) // a host may have two schemes
+		for _, t := range part.Targets {
+			if t.State == "paused" {
+				t.PausedNodes = max(t.PausedNodes, 1)
+			}
+			if !counted[t.Host] {
+				counted[t.Host], paused[t.Host] = true, paused[t.Host]+t.PausedNodes
+			}
+			all, hasTarget[t.Host] = append(all, t.Target), hasTarget[t.Host] || t.Target.Target != ""
+		}
+	}
+	slices.SortStableFunc(all, func(a, b apiwire.Target) int { return cmp.Compare(b.Backlog, a.Backlog) })
+	for _, t := range all {
+		name := [2]string{t.Target, t.Host}
+		if sum, ok := byName[name]; ok {
+			byName[name] = addTarget(sum, t)
+		} else if t.Target != "" || !hasTarget[t.Host] {
+			byName[name] = t
+		}
+	}
+	sums := []summedTarget{}
+	for _, t := range byName {
+		if t.State = "running"; paused[t.Host] == nodes {
+			t.State = "paused"
+		}
+		sums = append(sums, summedTarget{t, paused[t.Host]})
+	}
+	slices.SortFunc(sums, func(a, b summedTarget) int {
+		return cmp.Or(cmp.Compare(cmp.Or(a.Target.Target, "~"), cmp.Or(b.Target.Target, "~")), cmp.Compare(a.Host, b.Host))
+	})
+	return sums
+}
+
+// addTarget adds a node's target to that of the node with the largest backlog, which describes the rest. The limits of an idle node
+// do not count, because they drain nothing.
+func addTarget(sum, t apiwire.Target) apiwire.Target {
+	sum.Backlog, sum.InFlight, sum.ActiveQueues = sum.Backlog+t.Backlog, sum.InFlight+t.InFlight, sum.ActiveQueues+t.ActiveQueues
+	if t.Backlog == 0 {
+		return sum
+	}
+	sum.RPS.Effective = min(sum.RPS.Effective+t.RPS.Effective, maxRate)
+	sum.MaxConcurrent.Effective += t.MaxConcurrent.Effective
+	sum.DrainMS = max(sum.DrainMS, t.DrainMS)
+	if sum.Bottleneck != nil && t.Bottleneck != nil {
+		b := *sum.Bottleneck
+		b.RPS += t.Bottleneck.RPS
+		sum.Bottleneck = &b
+	}
+	return sum
+}

@@ -1,0 +1,139 @@
+package transcripts
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"sync"
+
+	"github.com/aquifer-fleet/aquifer/internal/caller"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+// peerListPath lists only the sessions of the node that serves it. It takes the parameters of GET /websocket/sessions.
+const peerListPath = "/internal/websocket/sessions"
+
+// Sizes of a page.
+const (
+	defaultSessions = 50
+	maxSessions     = 200
+)
+
+// sessionPage is the body of GET /websocket/sessions.
+type sessionPage struct {
+	Sessions   []session `json:"sessions"`
+	NextCursor string    `json:"next_cursor,omitempty"`
+	// Unreachable names the members whose sessions the page lacks.
+	Unreachable []string `json:"unreachable,omitempty"`
+}
+
+// pageFunc returns the page of sessions that starts after a cursor.
+type pageFunc func(ctx context.Context, cursor string, limit int) (sessionPage, error)
+
+// list serves GET /websocket/sessions.
+func (rd *Reader) list(w http.ResponseWriter, r *http.Request) {
+	read := rd.clusterPage
+	if user := caller.User(r.Context()); user != "" {
+		read = withPrefix(auth.SessionPrefix(user), read)
+	}
+	rd.writePage(w, r, read)
+}
+
+func (rd *Reader) listForPeer(w http.ResponseWriter, r *http.Request) {
+	rd.writePage(w, r, rd.localPage)
+}
+
+// writePage responds with the page that the request's parameters select.
+func (rd *Reader) writePage(w http.ResponseWriter, r *http.Request, read pageFunc) {
+	var limit int
+	params, err := paramsOf(r, "limit", "cursor")
+	if err == nil {
+		limit, err = limitOf(params, maxSessions)
+	}
+	if err != nil {
+		httpjson.Error(w, http.StatusBadRequest, err.Error())
+		return
+	}
+	switch page, err := read(r.Context(), params.Get("cursor"), cmp.Or(limit, defaultSessions)); {
+	case errors.Is(err, transcript.ErrListCursor):
+		httpjson.Error(w, http.StatusBadRequest, fmt.Sprintf("%v, got %.80q", err, params.Get("cursor")))
+	case err != nil:
+		rd.storeFailed(w, r, err)
+	default:
+		httpjson.Write(w, http.StatusOK, page)
+	}
+}
+
+// localPage lists this node's catalog.
+func (rd *Reader) localPage(ctx context.Context, cursor string, limit int) (sessionPage, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	found, next, err := rd.Catalog.List(ctx, cursor, limit)
+	page := sessionPage{Sessions: make([]session, len(found)), NextCursor: next}
+	for i, s := range found {
+		page.Sessions[i] = rd.sessionOf(s)
+	}
+	return page, err
+}
+
+// clusterPage lists the catalogs of all members.
+func (rd *Reader) clusterPage(ctx context.Context, cursor string, limit int) (sessionPage, error) {
+	page, err := rd.localPage(ctx, cursor, limit)
+	if err != nil || rd.Peers == nil {
+		return page, err
+	}
+	params := url.Values{"cursor": {cursor}, "limit": {strconv.Itoa(limit)}}
+	return merge(append(rd.peerPages(ctx, params), page), limit), nil
+}
+
+// peerPages asks all other members at once for their part of the page.
+func (rd *Reader) peerPages(ctx context.Context, params url.Values) []sessionPage {
+	limited, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	ids, path := rd.Peers.PeerIDs(), peerListPath+"?"+params.Encode()
+	pages := make([]sessionPage, len(ids))
+	var asking sync.WaitGroup
+	for i, id := range ids {
+		asking.Go(func() {
+			body, err := rd.Peers.Post(limited, id, path, nil)
+			if err == nil {
+				err = json.Unmarshal(body, &pages[i])
+			}
+			if err != nil {
+				rd.warn(ctx, fmt.Errorf("member %s: %w", id, err))
+				pages[i] = sessionPage{Unreachable: []string{id}}
+			}
+		})
+	}
+	asking.Wait()
+	return pages
+}
+
+// merge joins pages that start at the same key. The result ends at the lowest of their cursors or earlier, so it skips nothing.
+// Transcripts of one session on several members stay on one page, even if that exceeds the limit.
+func merge(pages []sessionPage, limit int) sessionPage {
+	all := sessionPage{Sessions: []session{}}
+	endAt := func(key string) {
+		if key != "" && (all.NextCursor == "" || key < all.NextCursor) {
+			all.NextCursor = key
+		}
+	}
+	for _, p := range pages {
+		all.Sessions, all.Unreachable = append(all.Sessions, p.Sessions...), append(all.Unreachable, p.Unreachable...)
+		endAt(p.NextCursor)
+	}
+	slices.SortFunc(all.Sessions, func(a, b session) int { return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(b.Epoch, a.Epoch)) })
+	if len(all.Sessions) > limit {
+		endAt(all.Sessions[limit-1].Key)
+	}
+	all.Sessions = slices.DeleteFunc(all.Sessions, func(s session) bool { return all.NextCursor != "" && s.Key > all.NextCursor })
+	return all
+}

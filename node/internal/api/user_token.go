@@ -1,0 +1,122 @@
+package api
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/go-json-experiment/json"
+
+	"github.com/aquifer-fleet/aquifer/internal/caller"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// confineSubmission makes a job belong to the user of a user token. It also writes the user into the body, which may go on to
+// another node or region.
+func (h *handler) confineSubmission(r *http.Request, draft *job.Draft, body *[]byte) error {
+	user := caller.User(r.Context())
+	switch named := draft.UserID(); {
+	case user == "":
+		return nil
+	case named != "" && named != user:
+		return &statusError{http.StatusForbidden, auth.OtherUser("user_id", user, named)}
+	case draft.SharedScope():
+		return &statusError{http.StatusForbidden, auth.NoSharedKeys}
+	case named == user:
+		return nil
+	}
+	filled, err := draft.SetUserID(*body, user)
+	if err != nil {
+		return err
+	}
+	if size := int64(len(filled)); h.MaxBodyBytes > 0 && size > h.MaxBodyBytes { // the tenant's owner would reject it
+		return tooLarge(h.MaxBodyBytes, size)
+	}
+	for cap(*body) < len(filled) {
+		if err := h.grow(body); err != nil {
+			return err
+		}
+	}
+	*body = append((*body)[:0], filled...)
+	return nil
+}
+
+// confineJob keeps a job that a user token submits or redrives within the limits of its user.
+func (h *handler) confineJob(q *job.Request) error {
+	if q.Route != "" {
+		h.countRedrivenCall(q)
+		return nil
+	}
+	q.Confined = true
+	q.PublicOnly = true
+	if h.CheckConfined == nil {
+		return nil
+	}
+	if err := h.CheckConfined(q); err != nil {
+		return &statusError{http.StatusForbidden, err.Error()}
+	}
+	return nil
+}
+
+// countRedrivenCall inspects a route's call again if it would not count: v0.10.0 has copied it, or another region has sent it.
+func (h *handler) countRedrivenCall(q *job.Request) {
+	if q.Call == nil || q.Call.Crossed {
+		j := job.Job{Request: *q}
+		j.Request.Call = nil
+		h.Via.Adopt(&j)
+		*q = j.Request
+	}
+}
+
+// onlyOwnJob makes the job of another user look to a user token like a job that does not exist.
+//
+// The node finds the job's user before it serves or forwards the request, and a job never changes its user. The check therefore
+// holds wherever the job is, even on a node of a release without user tokens.
+func (h *handler) onlyOwnJob(serve endpoint) endpoint {
+	return func(w http.ResponseWriter, r *http.Request) int {
+		user := caller.User(r.Context())
+		if user == "" {
+			return serve(w, r)
+		}
+		switch owner, status := h.userOfJob(w, r); {
+		case status != 0:
+			return status
+		case owner != user:
+			return h.fail(w, r, fault.New(fault.NotFound, "job not found"))
+		}
+		return serve(w, r)
+	}
+}
+
+// userOfJob returns the user of the job in the request's path, or "" if there is no such job. It looks wherever GET /jobs/{id}
+// does. If the lookup fails, userOfJob responds with the failure and returns its status.
+func (h *handler) userOfJob(w http.ResponseWriter, r *http.Request) (user string, status int) {
+	id, err := idOf(r)
+	if err != nil {
+		return "", 0
+	}
+	if s, err := h.Jobs.Get(r.Context(), id); err == nil {
+		return s.Job.Request.UserID, 0
+	}
+	get, found := r.Clone(r.Context()), &bufferedResponse{header: make(http.Header)}
+	get.Method, get.URL.Path, get.URL.RawPath, get.URL.RawQuery = http.MethodGet, "/jobs/"+id.String(), "", onlyStart
+	get.Header = make(http.Header)
+	status = h.withSecondLookup(lookup.getJob)(found, get)
+	var body struct {
+		UserID string `json:"user_id"`
+		Error  string `json:"error"`
+	}
+	switch err := json.Unmarshal(found.Bytes(), &body); {
+	case status == http.StatusNotFound:
+		return "", 0
+	case r.Context().Err() != nil:
+		return "", statusClientClosed
+	case err == nil && status == http.StatusOK:
+		return body.UserID, 0
+	case err != nil: // a relayed response was cut off, or came from a gateway
+		status, body.Error = http.StatusBadGateway, "the response of a node that may hold the job is unreadable"
+	}
+	w.Header().Set("Retry-After", cmp.Or(found.header.Get("Retry-After"), "1"))
+	return "", writeJSON(w, status, errorBody{Error: body.Error})
+}

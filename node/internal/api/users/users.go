@@ -1,0 +1,155 @@
+// Package users serves GET /users: each user's unfinished calls, tokens and limits on each route, for the whole cluster.
+package users
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+)
+
+const (
+	peerPath    = "/internal/cluster/users"
+	peerTimeout = time.Second
+)
+
+// Report is the response of GET /users.
+type Report struct {
+	Users        []User   `json:"users"`
+	MissingNodes []string `json:"missing_nodes"`
+}
+
+// User describes one user on one route.
+type User struct {
+	UserID             string           `json:"user_id"`
+	Route              string           `json:"route"`
+	Waiting            int              `json:"waiting"`
+	Running            int              `json:"running"`
+	LongestWaitSeconds float64          `json:"longest_wait_seconds"`
+	WaitReason         string           `json:"wait_reason,omitempty"`
+	TokensToday        int64            `json:"tokens_today"`
+	Limits             userlimit.Limits `json:"limits"`
+}
+
+// Service collects reports. It is safe for concurrent use.
+type Service struct {
+	Table    func() routing.Table
+	Activity func(ctx context.Context, target string) []userlimit.Activity
+	Ledger   *usage.Ledger
+	Peers    *fanout.Peers // nil without a cluster
+}
+
+// Routes returns GET /users and the route through which it asks other members.
+func (s *Service) Routes() []mux.Route {
+	routes := []mux.Route{{
+		Pattern: "GET /users", Access: mux.API, User: mux.UserParam, AdminIf: mux.ListsAllUsers, Handler: http.HandlerFunc(s.serveReport),
+	}}
+	if s.Peers != nil {
+		routes = append(routes, mux.Route{Pattern: "POST " + peerPath, Access: mux.Peer, Handler: http.HandlerFunc(s.servePeer)})
+	}
+	return routes
+}
+
+func (s *Service) servePeer(w http.ResponseWriter, r *http.Request) {
+	local := s.local(r.Context())
+	exchange.Serve(w, r, func([]userlimit.Activity) ([]userlimit.Activity, error) { return local, nil })
+}
+
+func (s *Service) serveReport(w http.ResponseWriter, r *http.Request) {
+	params, now, table := r.URL.Query(), time.Now(), s.Table()
+	for name := range params {
+		if name != "user_id" && name != "route" {
+			httpjson.Error(w, http.StatusBadRequest, fmt.Sprintf("a parameter must be user_id or route, got %q", name))
+			return
+		}
+	}
+	filter := userlimit.Key{Route: params.Get("route"), User: params.Get("user_id")}
+	totals, err := s.Ledger.Totals(r.Context(), usage.DayOf(now), usage.Key{Route: filter.Route, User: filter.User})
+	if err != nil {
+		httpjson.Error(w, http.StatusServiceUnavailable, "usage cannot be read now: "+err.Error())
+		return
+	}
+	all, missing := s.askPeers(r.Context())
+	all = slices.Concat(all, s.local(r.Context()), configured(table, filter.User))
+	for _, t := range totals {
+		all = append(all, userlimit.Activity{Key: userlimit.Key{Route: t.Route, User: t.User}})
+	}
+	report := Report{Users: []User{}, MissingNodes: missing}
+	for _, a := range merge(all, filter) {
+		u := User{
+			UserID: a.User, Route: a.Route, Waiting: a.Waiting, Running: a.Running, WaitReason: a.Reason.String(),
+			LongestWaitSeconds: float64(a.LongestWait.Milliseconds()) / 1000, TokensToday: s.Ledger.TokensToday(a.Route, a.User, now),
+		}
+		if route := table[a.Route]; route != nil {
+			u.Limits = userlimit.Limits(route.LimitsOf(a.User))
+		}
+		report.Users = append(report.Users, u)
+	}
+	httpjson.Write(w, http.StatusOK, report)
+}
+
+// configured returns an entry for each user that a route names. The entry for every user stands for requested, unless that is "".
+func configured(table routing.Table, requested string) (all []userlimit.Activity) {
+	for name, route := range table {
+		for user := range route.Users {
+			if user == routing.EveryUser {
+				user = requested
+			}
+			if user != "" {
+				all = append(all, userlimit.Activity{Key: userlimit.Key{Route: name, User: user}})
+			}
+		}
+	}
+	return all
+}
+
+// merge returns one entry for each key that matches the fields that filter sets, sorted by user and route.
+func merge(all []userlimit.Activity, filter userlimit.Key) []*userlimit.Activity {
+	sums := make(map[userlimit.Key]*userlimit.Activity)
+	for _, a := range all {
+		if a.User != cmp.Or(filter.User, a.User) || a.Route != cmp.Or(filter.Route, a.Route) {
+			continue
+		}
+		if sums[a.Key] == nil {
+			sums[a.Key] = &userlimit.Activity{Key: a.Key}
+		}
+		sums[a.Key].Add(a)
+	}
+	return slices.SortedFunc(maps.Values(sums), func(a, b *userlimit.Activity) int {
+		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Route, b.Route))
+	})
+}
+
+// local returns the unfinished calls of this node.
+func (s *Service) local(ctx context.Context) (all []userlimit.Activity) {
+	seen := make(map[string]bool)
+	for _, route := range s.Table() {
+		if target := route.Target(); !seen[target] {
+			seen[target] = true
+			all = append(all, s.Activity(ctx, target)...)
+		}
+	}
+	return all
+}
+
+// askPeers returns the unfinished calls of the other members, and the members that have not responded.
+func (s *Service) askPeers(ctx context.Context) (_ []userlimit.Activity, missing []string) {
+	result, _ := fanout.Ask(ctx, s.Peers, fanout.Request[[]userlimit.Activity]{
+		Scope: fanout.Region, Timeout: peerTimeout,
+		Member: func(ctx context.Context, id string) ([]userlimit.Activity, error) {
+			return exchange.Send[[]userlimit.Activity](ctx, s.Peers.Members, id, peerPath, nil)
+		},
+	})
+	return slices.Concat(result.All()...), fanout.Names(result.Missing)
+}

@@ -1,0 +1,208 @@
+// Package lending lets a busy node borrow the shares of a shared limit that idle nodes do not use.
+//
+// Every node owns an equal share of each shared limit. A node whose jobs wait asks each peer for a lease on the peer's share,
+// and renews the lease several times a second. Three rules keep the sum of all nodes within the limit:
+//
+//   - The lender lowers its own limits before it responds with a grant.
+//   - The lender raises its limits only when the borrower reports that it holds less, or when the lease expires. The borrower
+//     counts a shorter lease from before it sent the request, so the nodes need no common clock.
+//   - A starting node sends nothing to shared targets for one lease term, because its previous process may have granted leases.
+//
+// The owner of a route gets all of its calls, so it asks even while none waits. It also takes the share of a peer that refuses
+// connections. That peer's process is gone, and the third rule covers the next one.
+//
+// A node that joins gets a share that the requests in flight of the others may still occupy. They report those slots as borrowed.
+//
+// See docs/operate/shared-limits.md.
+package lending
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
+)
+
+const (
+	// tick is how often a node expires and renews leases.
+	tick = 250 * time.Millisecond
+	// lenderTerm is how long a lender honors a lease after the borrower's last request.
+	lenderTerm = 2 * time.Second
+	// borrowerTerm is how long a borrower uses a grant. One tick covers the expiry check, and one a late timer.
+	borrowerTerm = lenderTerm - 2*tick
+)
+
+// Key identifies one shared limit.
+type Key struct {
+	Host     string `json:"host"`
+	Receiver bool   `json:"receiver,omitempty"` // the host is a webhook receiver, not a target
+}
+
+// Terms are a shared limit and the number of nodes that divide it. A lease requires the same Terms on both nodes.
+type Terms struct {
+	Nodes         int     `json:"nodes"`
+	RPS           float64 `json:"rps"`
+	MaxConcurrent int     `json:"max_concurrent"`
+	CostPerMinute float64 `json:"cost_per_minute"`
+}
+
+// slots returns one node's share of the concurrency limit.
+func (t Terms) slots() int { return max(t.MaxConcurrent/max(t.Nodes, 1), 1) }
+
+// Amount is a part of a shared limit.
+type Amount struct {
+	Shares float64 `json:"shares"` // of the rate and the cost budget; 1 is one node's equal share
+	Slots  int     `json:"slots"`  // of the concurrency limit
+}
+
+func (a Amount) plus(b Amount) Amount { return Amount{a.Shares + b.Shares, a.Slots + b.Slots} }
+
+// Balance is the sum of a node's leases on one limit. Borrowed is valid only while the limit has the given Terms.
+type Balance struct {
+	Terms          Terms
+	Borrowed, Lent Amount
+}
+
+// Limits gives access to the node's shared limits.
+type Limits interface {
+	// Terms returns the current terms of a limit, or the zero Terms if the limit cannot be lent.
+	Terms(Key) Terms
+	// Waiting returns the shared limits for which jobs wait.
+	Waiting() []Key
+	// Demand returns the node's current use of a limit.
+	Demand(Key) queue.Demand
+	// SetBalance applies a Balance to the queues before it returns.
+	SetBalance(Key, Balance)
+	// HoldShared stops or resumes the sending to all hosts with shared limits.
+	HoldShared(bool)
+}
+
+// Peers reaches the other members of the cluster.
+type Peers interface {
+	// PeerIDs returns the IDs of the other members.
+	PeerIDs() []string
+	// Vanished returns the IDs of the former members that have crashed, oldest first.
+	Vanished() []string
+	// Post sends a signed request to a member and returns the body of its 200 response.
+	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
+}
+
+// Config configures Leases.
+type Config struct {
+	SelfID string
+	Limits Limits
+	Peers  Peers
+	// Owned returns the limits of the routes that this node owns.
+	Owned  func() []Key
+	Logger *slog.Logger
+}
+
+// Leases is a node's lender and borrower. It is safe for concurrent use.
+type Leases struct {
+	cfg     Config
+	started time.Time
+
+	mu       sync.Mutex // guards the fields below; it is held during calls to Limits
+	holding  bool       // leases of the previous process may still be in use
+	accounts map[Key]*account
+	peers    map[string]*peer
+	listedAt map[string]time.Time // when each peer joined the member list
+	owned    []Key                // the latest result of Config.Owned, without the limits that cannot be lent
+}
+
+// account holds the leases on one limit.
+type account struct {
+	terms     Terms                // the terms of the borrowed leases
+	wantUntil time.Time            // the node asks for leases until this time
+	borrowed  map[string]*borrowed // by lender
+	lent      map[string]lent      // by borrower
+	applied   Balance
+}
+
+// New returns Leases for a starting node, and holds the node's shared limits until Run releases them.
+func New(cfg Config) *Leases {
+	cfg.Limits.HoldShared(true)
+	return &Leases{
+		cfg: cfg, started: time.Now(), holding: true,
+		accounts: map[Key]*account{}, peers: map[string]*peer{}, listedAt: map[string]time.Time{},
+	}
+}
+
+// Run requests, renews and expires leases until ctx ends. It always returns nil.
+func (l *Leases) Run(ctx context.Context) error {
+	var requests sync.WaitGroup
+	ctxtime.Every(ctx, tick, func(ctx context.Context) {
+		for id, req := range l.advance(time.Now()) {
+			requests.Go(func() { l.ask(ctx, id, req) })
+		}
+	})
+	requests.Wait()
+	l.dropBorrowed()
+	return nil
+}
+
+// advance updates all accounts and returns the requests that are due, by peer.
+func (l *Leases) advance(now time.Time) map[string]request {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.holding && now.Sub(l.started) >= lenderTerm {
+		l.holding = false
+		l.cfg.Limits.HoldShared(false)
+	}
+	owned := l.cfg.Owned()
+	for _, key := range slices.Concat(l.cfg.Limits.Waiting(), owned) { // a lone owner too needs an account once a peer joins
+		l.account(key).wantUntil = now.Add(linger)
+	}
+	l.owned = slices.DeleteFunc(owned, func(key Key) bool { return l.cfg.Limits.Terms(key) == Terms{} })
+	joined := l.joinedPeers(now)
+	for key, a := range l.accounts {
+		l.settle(key, a, now)
+		if len(joined) > 0 && a.terms != (Terms{}) {
+			a.occupySlots(joined, l.cfg.Limits.Demand(key).Excess)
+		}
+		if len(a.borrowed) == 0 && len(a.lent) == 0 && !now.Before(a.wantUntil) {
+			delete(l.accounts, key)
+		}
+	}
+	return l.dueRequests(now)
+}
+
+// account returns the account of a limit, and creates the account if needed.
+func (l *Leases) account(key Key) *account {
+	a := l.accounts[key]
+	if a == nil {
+		a = &account{borrowed: map[string]*borrowed{}, lent: map[string]lent{}}
+		l.accounts[key] = a
+	}
+	return a
+}
+
+// settle ends the leases that are no longer valid and applies the remaining leases to the queues.
+func (l *Leases) settle(key Key, a *account, now time.Time) {
+	b := Balance{Terms: l.cfg.Limits.Terms(key)}
+	for _, lease := range a.borrowed {
+		if b.Terms != a.terms || !now.Before(lease.until) {
+			lease.granted = Amount{}
+		}
+		b.Borrowed = b.Borrowed.plus(lease.granted)
+	}
+	for id, lease := range a.lent {
+		if now.Before(lease.until) {
+			b.Lent = b.Lent.plus(lease.amount)
+		} else {
+			delete(a.lent, id)
+		}
+	}
+	a.terms, b.Lent.Shares = b.Terms, min(b.Lent.Shares, Lendable)
+	if b != a.applied {
+		a.applied = b
+		l.cfg.Limits.SetBalance(key, b)
+	}
+	if len(a.borrowed) > 0 {
+		a.releaseSlots(l.cfg.Limits.Demand(key).Excess)
+	}
+}

@@ -1,0 +1,88 @@
+package lending
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+)
+
+// Path is the route at which a node grants leases to its peers.
+const Path = "/internal/cluster/leases"
+
+const (
+	// maxClaims is the number of limits that a node borrows from one peer at a time.
+	maxClaims = 256
+	// maxRequestBytes fits maxClaims claims with the longest host names.
+	maxRequestBytes = 256 << 10
+)
+
+// request asks one peer for leases.
+type request struct {
+	From     string  `json:"from"`
+	Sequence int64   `json:"sequence"` // increases with each request of the sender
+	Claims   []claim `json:"claims"`
+
+	sent time.Time
+}
+
+// claim requests, renews or returns the lease on one limit.
+type claim struct {
+	Key   Key   `json:"key"`
+	Terms Terms `json:"terms"`
+	// Holding is the most that the borrower uses of the lender's share unless the response grants more.
+	Holding Amount `json:"holding"`
+	Want    bool   `json:"want"`
+	// WantLastSlot reports that the borrower's own concurrency slots are all in use, or that it owns a route to the host.
+	WantLastSlot bool `json:"want_last_slot"`
+}
+
+// response has one grant for each claim, in order. A grant replaces the previous grant.
+type response struct {
+	Grants []Amount `json:"grants"`
+}
+
+// invalid reports whether the amount cannot be a part of one node's share.
+func (a Amount) invalid() bool { return a.Shares < 0 || a.Shares > 1 || a.Slots < 0 || a.Slots > 1<<30 }
+
+func (r *request) check() error {
+	if r.From == "" {
+		return errors.New("from must not be empty")
+	}
+	if len(r.Claims) > maxClaims {
+		return fmt.Errorf("claims must have at most %d entries, got %d", maxClaims, len(r.Claims))
+	}
+	for _, c := range r.Claims {
+		if c.Holding.invalid() {
+			return fmt.Errorf("holding must be a part of one share, got %+v", c.Holding)
+		}
+	}
+	return nil
+}
+
+// ServeHTTP responds to a peer's request for leases.
+func (l *Leases) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var req request
+	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(&req)
+	if err == nil {
+		err = req.check()
+	}
+	if err != nil {
+		httpjson.Error(w, http.StatusBadRequest, "invalid lease request: "+err.Error())
+		return
+	}
+	httpjson.Write(w, http.StatusOK, l.respond(&req)) // if the response is lost, the borrower's next request returns the grants
+}
+
+func (l *Leases) respond(req *request) response {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	resp, now := response{Grants: make([]Amount, len(req.Claims))}, time.Now()
+	for i, c := range req.Claims {
+		resp.Grants[i] = l.lend(req, c, now)
+	}
+	return resp
+}

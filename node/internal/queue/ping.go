@@ -1,0 +1,42 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
+)
+
+// startPings sends the pings of the target's adaptive limit for as long as one is due. A pool does the same for its members. The caller
+// holds the target's lock.
+func (t *target) startPings(r *run) {
+	limit := t.pace.Budget().PlainLimit()
+	pools, ok := t.q.cfg.Pools.(placement.PlainLimits)
+	if limit == nil || !ok {
+		return
+	}
+	first, due := limit.NextPing(time.Now())
+	if !due {
+		return
+	}
+	t.q.working.Go(func() {
+		pools.Ping(r.reads, t.name, first, func(use func(*congestion.Plain, time.Time)) {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			now := time.Now()
+			use(limit, now)
+			t.schedule(now)
+		})
+	})
+}
+
+// PlainBasis returns the pace.Budget.PlainBasis of a target.
+func (q *Queue) PlainBasis(name string) congestion.Basis {
+	t := q.find(name)
+	if t == nil {
+		return congestion.Untried
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.pace.Budget().PlainBasis(time.Now())
+}
