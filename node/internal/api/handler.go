@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/alarm"
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
@@ -19,7 +19,7 @@ import (
 type handler struct {
 	Config
 	metrics  *metrics
-	failures *alarm.Alarm
+	failures *ratelog.Alarm
 	bodies   sync.Pool // of *[]byte, see request_body.go
 	decoding contentcoding.Limiter
 	// redriving is a one-slot semaphore for redrives by filter, so that two of them do not rerun the same job.
@@ -39,7 +39,7 @@ func Routes(c Config) []mux.Route {
 	if c.StreamLife == 0 {
 		c.StreamLife = time.Hour
 	}
-	h := &handler{Config: c, metrics: newMetrics(c.Registerer), failures: alarm.New(c.Logger, "request failed")}
+	h := &handler{Config: c, metrics: newMetrics(c.Registerer), failures: ratelog.NewAlarm(c.Logger, "request failed")}
 	h.redriving = make(chan struct{}, 1)
 	redrive := h.forUsers("POST /jobs/redrive", mux.UserParam, h.redriveByFilter)
 	redrive.AdminIf = mux.ListsAllUsers

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/alarm"
 	"github.com/aquifer-fleet/aquifer/internal/disk/tempfile"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/internal/crashpoint"
@@ -95,7 +95,7 @@ func NewEnding(c EndingConfig) *Ending {
 		c.Holds = noHolds{}
 	}
 	return &Ending{EndingConfig: c, storeRetry: retry.New(retry.Config{
-		Limit: storeBackoff, Final: store.Final, Alarm: alarm.New(c.Logger, "job store operation failed"),
+		Limit: storeBackoff, Final: store.Final, Alarm: ratelog.NewAlarm(c.Logger, "job store operation failed"),
 	})}
 }
 

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/alarm"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -78,7 +78,7 @@ type Config struct {
 // Sequencer numbers the jobs of each order key and releases them in turn. It is safe for concurrent use.
 type Sequencer struct {
 	Config
-	failures *alarm.Alarm
+	failures *ratelog.Alarm
 	newWatch chan struct{} // holds a token after watches has grown
 
 	mu      sync.Mutex // guards the fields below, and every keyState
@@ -117,7 +117,7 @@ type keyState struct {
 // New returns a sequencer.
 func New(c Config) *Sequencer {
 	return &Sequencer{
-		Config: c, failures: alarm.New(c.Logger, "releasing an ordered job failed"),
+		Config: c, failures: ratelog.NewAlarm(c.Logger, "releasing an ordered job failed"),
 		newWatch: make(chan struct{}, 1), keys: make(map[job.OrderHash]*keyState), watches: make(map[holder]*watch),
 		foreground: workQueue{signal: make(chan struct{}, 1)}, background: workQueue{signal: make(chan struct{}, 1)},
 		changes: changeLog{next: time.Now().UnixNano(), grown: make(chan struct{})},

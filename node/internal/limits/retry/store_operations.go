@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/alarm"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -18,7 +18,7 @@ type Config struct {
 	// Final reports whether an error is permanent, so that trying again is pointless.
 	Final func(error) bool
 	// Alarm is the rate-limited log that receives every failure. It may be nil.
-	Alarm *alarm.Alarm
+	Alarm *ratelog.Alarm
 }
 
 // Retrier repeats store operations until they succeed. It is safe for concurrent use.

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/alarm"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/retry"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -23,7 +23,7 @@ var (
 func newRetrier(log *bytes.Buffer) *retry.Retrier {
 	return retry.New(retry.Config{
 		Limit: 4 * time.Second, Final: func(err error) bool { return errors.Is(err, errGone) },
-		Alarm: alarm.New(slog.New(slog.NewTextHandler(log, nil)), "not recorded"),
+		Alarm: ratelog.NewAlarm(slog.New(slog.NewTextHandler(log, nil)), "not recorded"),
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/alarm"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -24,8 +24,8 @@ type Ledger struct {
 	HasLimit func(key Key, usesTokens bool) bool
 
 	store   store.KeyValues // nil if all rows stay in memory
-	corrupt *alarm.Alarm
-	failed  *alarm.Alarm
+	corrupt *ratelog.Alarm
+	failed  *ratelog.Alarm
 
 	saving sync.Mutex // serializes Save, so that no write overtakes a later one
 
@@ -38,7 +38,7 @@ type Ledger struct {
 func Open(ctx context.Context, s store.KeyValues, logger *slog.Logger, now time.Time) (*Ledger, error) {
 	l := &Ledger{
 		Days: retentionDays, HasLimit: func(Key, bool) bool { return false }, store: s, days: map[Day]*table{},
-		corrupt: alarm.New(logger, "usage record is unreadable"), failed: alarm.New(logger, "usage not saved; it stays in memory"),
+		corrupt: ratelog.NewAlarm(logger, "usage record is unreadable"), failed: ratelog.NewAlarm(logger, "usage not saved; it stays in memory"),
 	}
 	if s == nil {
 		return l, nil

@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/aquifer-fleet/aquifer/internal/alarm"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/retry"
@@ -86,7 +86,7 @@ const storeBackoff = 30 * time.Second
 // New returns a deliverer.
 func New(c Config) *Deliverer {
 	return &Deliverer{Config: c, metrics: newMetrics(c.Registerer), retrier: retry.New(retry.Config{
-		Limit: storeBackoff, Final: store.Final, Alarm: alarm.New(c.Logger, "webhook store operation failed; retrying"),
+		Limit: storeBackoff, Final: store.Final, Alarm: ratelog.NewAlarm(c.Logger, "webhook store operation failed; retrying"),
 	})}
 }
 

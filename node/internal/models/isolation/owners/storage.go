@@ -6,8 +6,8 @@ import (
 	"maps"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/alarm"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -89,7 +89,7 @@ func (t *Table) Save(ctx context.Context) error {
 
 // Run saves records and deletes the expired ones until ctx ends.
 func (t *Table) Run(ctx context.Context, logger *slog.Logger) {
-	failed := alarm.New(logger, "owners of objects not saved")
+	failed := ratelog.NewAlarm(logger, "owners of objects not saved")
 	var expiredAt time.Time
 	for ctxtime.Sleep(ctx, saveInterval) {
 		err := t.Save(ctx)

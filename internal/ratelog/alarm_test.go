@@ -1,4 +1,4 @@
-package alarm_test
+package ratelog_test
 
 import (
 	"bytes"
@@ -10,13 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/alarm"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 )
 
 func TestAlarmLogsOnceASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		a := alarm.New(slog.New(slog.NewTextHandler(&log, nil)), "disk on fire")
+		a := ratelog.NewAlarm(slog.New(slog.NewTextHandler(&log, nil)), "disk on fire")
 		for range 25 { // for 2.5 s
 			a.Raise(t.Context(), errors.New("ENOSPC"), "step", "begin")
 			time.Sleep(100 * time.Millisecond)
@@ -31,13 +31,13 @@ func TestAlarmLogsOnceASecond(t *testing.T) {
 func TestConcurrentFailuresLogOneLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		a := alarm.New(slog.New(slog.NewTextHandler(&log, nil)), "disk on fire")
+		a := ratelog.NewAlarm(slog.New(slog.NewTextHandler(&log, nil)), "disk on fire")
 		var all sync.WaitGroup
 		for range 100 {
 			all.Go(func() { a.Raise(t.Context(), errors.New("ENOSPC")) })
 		}
 		all.Wait()
-		time.Sleep(alarm.Interval)
+		time.Sleep(ratelog.AlarmInterval)
 		a.Raise(t.Context(), errors.New("ENOSPC"))
 		if got := log.String(); strings.Count(got, "\n") != 2 || !strings.Contains(got, "more_before=99") {
 			t.Errorf("want 2 lines, the second one after 99 more:\n%s", got)
