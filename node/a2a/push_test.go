@@ -16,7 +16,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
-	"github.com/aquifer-fleet/aquifer/node/systemtest/internal/fixture"
 )
 
 func pushed(t *testing.T, r nodetest.Request) string {
@@ -174,17 +173,22 @@ func TestPushSurvivesARestart(t *testing.T) {
 }
 
 func TestPushConfigsAreSharedByAClusterAndSurviveAHandoff(t *testing.T) {
-	fixture.RunCluster(t, "gossip", 2, func(t *testing.T, r *fixture.Cluster) {
-		for _, n := range r.Nodes {
-			n.Stop()
+	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+		nodes := []*nodetest.Node{f.NewNode("node-0"), f.NewNode("node-1")}
+		for _, n := range nodes {
+			n.Configure(func(c *node.Config) {
+				c.Cluster.Enabled, c.Cluster.SelfID, c.Cluster.SelfAddr = true, n.Name, n.URL()
+				c.Cluster.PeerSecret = []string{"a secret of the peers"}
+				c.Cluster.Members = []string{"node-0=" + nodes[0].URL(), "node-1=" + nodes[1].URL()}
+			})
 			n.Adapters = func() []adapter.Adapter { return []adapter.Adapter{a2a.New(a2a.Config{})} }
 			n.Start()
 			time.Sleep(10 * time.Second)
 		}
-		push := r.Fleet.Target("push.test")
-		r.Target.Reply(nodetest.Text("pong"))
-		first, second := connect(t, r.Fleet, r.Nodes[0]), connect(t, r.Fleet, r.Nodes[1])
-		id := send(t, first, message(fields{"method": "GET", "url": r.Target.URL("/"), "delay_ms": 120_000})).ID
+		push, target := f.Target("push.test"), f.Target("target.test")
+		target.Reply(nodetest.Text("pong"))
+		first, second := connect(t, f, nodes[0]), connect(t, f, nodes[1])
+		id := send(t, first, message(fields{"method": "GET", "url": target.URL("/"), "delay_ms": 120_000})).ID
 		for _, name := range []string{"kept", "deleted"} {
 			config := &sdk.PushConfig{Tenant: "ada", TaskID: id, ID: name, URL: push.URL("/" + name)}
 			if _, err := first.CreateTaskPushConfig(t.Context(), config); err != nil {
@@ -195,7 +199,7 @@ func TestPushConfigsAreSharedByAClusterAndSurviveAHandoff(t *testing.T) {
 		if err := second.DeleteTaskPushConfig(t.Context(), deletion); err != nil {
 			t.Fatal(err)
 		}
-		r.Nodes[0].Stop()
+		nodes[0].Stop()
 		time.Sleep(5 * time.Minute)
 		got := push.Requests()
 		if len(got) != 1 || got[0].Path != "/kept" || pushed(t, got[0]) != "task completed [200 pong]" {
