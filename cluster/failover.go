@@ -315,7 +315,7 @@ func (t *forwarding) awaitMember(id string) (Member, bool) {
 }
 
 // refreshOnce invalidates the cached owner and reports whether a retry is worthwhile. It returns true at most once, and only if
-// the Placement caches owners.
+// there is a Placement, which may cache owners.
 func (t *forwarding) refreshOnce() bool {
 	if t.refreshed {
 		return false
@@ -324,19 +324,13 @@ func (t *forwarding) refreshOnce() bool {
 	return t.refreshed
 }
 
-// invalidateOwner invalidates the cached owner of the request's key. It reports whether the Placement caches owners.
+// invalidateOwner invalidates the cached owner of the request's key. It reports whether there is a Placement.
 func (t *forwarding) invalidateOwner() bool {
-	placement, caches := t.f.Owners.placement.(cachingPlacement)
-	if caches {
+	placement := t.f.Owners.placement
+	if placement != nil {
 		placement.Doubt(t.call.Key)
 	}
-	return caches
-}
-
-// cachingPlacement is a Placement that caches owners.
-type cachingPlacement interface {
-	// Doubt invalidates the cached owner of key.
-	Doubt(key string)
+	return placement != nil
 }
 
 func (t *forwarding) writeNoOwner() int {

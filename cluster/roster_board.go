@@ -38,14 +38,15 @@ func (b *Board) Changes() <-chan struct{} {
 	return b.changed
 }
 
-// Edit calls f with a copy of the roster and then publishes the copy. f may change Self, Members, Left, Stale and Unsettled, and
+// Edit calls f with a copy of the roster and then publishes the copy. f may change every field but Epoch, and
 // may leave Members unsorted. It must not call the Board. If several members have the same ID, Edit keeps the first, and Self
 // takes precedence over all.
 func (b *Board) Edit(f func(r *Roster)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	old := b.current.Load()
-	next := &Roster{Self: old.Self, Members: slices.Clone(old.Members), Left: old.Left, Stale: old.Stale, Unsettled: old.Unsettled}
+	next := new(*old)
+	next.Members = slices.Clone(old.Members)
 	f(next)
 	next.Members = normalizeMembers(next.Self, next.Members)
 	next.Epoch = old.Epoch

@@ -77,7 +77,7 @@ func (s *Sharers) count(now time.Time) (changed bool) {
 	f := s.Owners.candidates.get()
 	n, before := s.withoutDead(f).sharers(now), s.counted
 	// A node that all peers reject may itself have the wrong secret.
-	if _, listed := s.Owners.candidates.view.(*Static); !listed && s.Owners.auth.err() == nil {
+	if !f.roster.Fixed && s.Owners.auth.err() == nil {
 		n = s.withoutDead(s.Owners.foreign.without(f)).sharers(now)
 	}
 	reliable := f.roster.Unsettled == nil && s.Owners.candidates.view.Roster().Stale.IsZero()

@@ -31,7 +31,11 @@ func NewStatic(self Member, listed []Member) (*Static, error) {
 		return nil, err
 	}
 	s := &Static{NewBoard(self)}
-	s.Edit(func(r *Roster) { r.Members, r.Unsettled = members, nil })
+	s.Edit(func(r *Roster) {
+		r.Members = members
+		r.Fixed = true
+		r.Unsettled = nil
+	})
 	return s, nil
 }
 

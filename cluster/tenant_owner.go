@@ -18,6 +18,8 @@ type Placement interface {
 	// Release removes the assignment of key to owner, because owner is unreachable, draining or not accepting work. Call it
 	// before the next Place, which would otherwise return the same owner.
 	Release(ctx context.Context, key, owner string)
+	// Doubt invalidates the cached owner of key, after a member has named another one.
+	Doubt(key string)
 }
 
 // Owner is the member that owns a tenant.

@@ -261,6 +261,7 @@ func TestManyAndLongKeys(t *testing.T) {
 
 // fakePlacement is a scripted Placement that records its calls.
 type fakePlacement struct {
+	cluster.Placement
 	owner    string
 	then     string // the owner after a release; empty keeps the same owner
 	ranked   []string

@@ -48,6 +48,8 @@ type Roster struct {
 	Self Member
 	// Members lists all members, including this node, sorted by ID and without duplicates.
 	Members []Member
+	// Fixed means that the list is configured, so it shows neither the death nor the state of another member.
+	Fixed bool
 	// Left lists the IDs of recent members that left gracefully, if the provider can tell that from a crash. A member that was
 	// draining when it disappeared also counts as having left, even if it is not listed.
 	Left []string

@@ -127,7 +127,7 @@ func (w *peerWiring) addMembership() {
 		Configure: func(c *api.Config) { c.Cluster = w.cluster },
 		Routes:    w.cluster.Routes(),
 		Wrap:      w.cluster.Authenticate,
-		Health:    func(h *api.Health) { h.Cluster = w.clusterStatus() },
+		Health:    func(h *api.Health) { h.Cluster = new(w.clusterStatus()) },
 		Ready:     w.cluster.ReadyForSites,
 		ReadyForJobs: func() error {
 			if err := w.cluster.Ready(); err != nil {

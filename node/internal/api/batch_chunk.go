@@ -20,20 +20,10 @@ const (
 	maxChunkJobs = 128
 )
 
-// decliner is an optional interface of a Cluster. Without it, each job is routed alone.
-type decliner interface {
-	// PassesOn reports whether this node leaves a job to another member even if it is the owner.
-	PassesOn(ctx context.Context, q *job.Request) bool
-}
-
 // firstChunk returns the first job, and those after it that take the same way.
 func (h *handler) firstChunk(ctx context.Context, jobs []*batchJob) []*batchJob {
-	members, ok := h.Cluster.(decliner)
-	if !ok && h.Cluster != nil {
-		return jobs[:1]
-	}
 	jobs = jobs[:min(len(jobs), maxChunkJobs)]
-	passesOn := func(j *batchJob) bool { return ok && members.PassesOn(ctx, j.Request) }
+	passesOn := func(j *batchJob) bool { return h.Cluster != nil && h.Cluster.PassesOn(ctx, j.Request) }
 	firstPassesOn, size := passesOn(jobs[0]), int64(0)
 	for i, j := range jobs {
 		size += int64(len(j.body))

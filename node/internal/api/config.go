@@ -30,7 +30,8 @@ import (
 type Intake interface {
 	Submit(ctx context.Context, s intake.Submission) (intake.Receipt, error)
 	Redrive(ctx context.Context, id job.ID) (intake.Receipt, error)
-	Redeliver(ctx context.Context, id job.ID) error
+	// RedriveEdited is Redrive with a request that edit has changed.
+	RedriveEdited(ctx context.Context, id job.ID, edit func(*job.Request) error) (intake.Receipt, error)
 }
 
 // Proxy makes direct attempts for clients that wait for the response. *proxy.Proxy implements it.
@@ -57,6 +58,17 @@ type Hub interface {
 
 // Cluster forwards requests to the node that must serve them.
 type Cluster interface {
+	getter
+	// Ready returns a fault until the node knows the members.
+	Ready() error
+	// PeerIDs returns the IDs of the other members.
+	PeerIDs() []string
+	// Away returns the members, other than the present ones, that may have unfinished work, or with results any job.
+	Away(ctx context.Context, present []string, results bool) []string
+	// AllRespond reports whether no member is known to be unreachable or silent.
+	AllRespond() bool
+	// PassesOn reports whether this node leaves a job to another member even if it is the owner.
+	PassesOn(ctx context.Context, q *job.Request) bool
 	// ToOwner forwards a valid submission to the node that owns its tenant and relays the response. It returns the
 	// response's status, or 0 if this node must serve the request.
 	ToOwner(w http.ResponseWriter, r *http.Request, q *job.Request, body []byte) int
@@ -64,6 +76,8 @@ type Cluster interface {
 	ToHolder(w http.ResponseWriter, r *http.Request, id job.ID) int
 	// ToKeyHolder forwards a request about an idempotency key. It returns 0 if no other node knows the key.
 	ToKeyHolder(w http.ResponseWriter, r *http.Request, key job.Key) int
+	// ToAnswerHolder is ToHolder for an answer.
+	ToAnswerHolder(w http.ResponseWriter, r *http.Request, skip func(member string) bool) int
 	// Owner returns the node that owns a user's jobs. Its errors are faults.
 	Owner(ctx context.Context, userID string) (apiwire.Owner, error)
 }
@@ -87,7 +101,7 @@ type Config struct {
 	// Delete deletes finished jobs of this node, given with their idempotency keys. It skips a job that has work left.
 	// If Delete is nil, deletions are rejected.
 	Delete func(ctx context.Context, jobs map[job.ID]job.Key) error
-	// Webhooks drops and redelivers the webhooks of this node. If nil, only Intake redelivers them.
+	// Webhooks drops and redelivers the webhooks of this node.
 	Webhooks webhookControl
 	// Delivery gives the retries of a job that sets none. It may be nil.
 	Delivery delivery.Source

@@ -61,8 +61,8 @@ func (h *handler) deleteCopies(ctx context.Context, q deletion, allRegions bool)
 }
 
 func (h *handler) deleteInScope(ctx context.Context, q deletion) (deletionResult, error) {
-	if members, ok := h.Cluster.(interface{ Ready() error }); ok && q.Scope != fanout.Node {
-		if err := members.Ready(); err != nil {
+	if h.Cluster != nil && q.Scope != fanout.Node {
+		if err := h.Cluster.Ready(); err != nil {
 			return deletionResult{}, err
 		}
 	}

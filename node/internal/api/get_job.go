@@ -115,8 +115,7 @@ func (h lookup) getJob(w http.ResponseWriter, r *http.Request) int {
 // getJobElsewhere serves a job that the local store has not returned. The members are asked before Valkey, which may be far away,
 // unless one of them could keep the client waiting.
 func (h lookup) getJobElsewhere(w http.ResponseWriter, r *http.Request, id job.ID, err error) int {
-	members, ok := h.Cluster.(interface{ AllRespond() bool })
-	membersFirst := ok && h.Orphan != nil && asFault(err).Kind == fault.NotFound && members.AllRespond()
+	membersFirst := h.Cluster != nil && h.Orphan != nil && asFault(err).Kind == fault.NotFound && h.Cluster.AllRespond()
 	got, status := &heldResponse{bufferedResponse: bufferedResponse{header: make(http.Header)}, client: w}, 0
 	if membersFirst {
 		status = h.Cluster.ToHolder(got, r, id)

@@ -16,7 +16,7 @@ type Health struct {
 	Admission Admission          `json:"admission"`
 	Queues    Queues             `json:"queues"`
 	Inbound   *Inbound           `json:"inbound,omitempty"` // nil if no rate is advertised to clients
-	Cluster   any                `json:"cluster,omitempty"` // cluster status; nil outside a cluster
+	Cluster   *cluster.Status    `json:"cluster,omitempty"` // nil outside a cluster
 	Drain     any                `json:"drain,omitempty"`   // drain status; nil if the node has none
 	Regions   *redirect.Status   `json:"regions,omitempty"` // nil without regions
 	Pools     *apiwire.PoolsByID `json:"pools,omitempty"`   // nil if the API has no pools
@@ -81,8 +81,8 @@ func (h *handler) healthWithoutNames(w http.ResponseWriter, _ *http.Request) int
 	report := h.healthReport()
 	report.Regions = nil
 	report.Pools = nil
-	if status, ok := report.Cluster.(cluster.Status); ok {
-		report.Cluster = status.WithoutNames()
+	if report.Cluster != nil {
+		report.Cluster = new(report.Cluster.WithoutNames())
 	}
 	return writeJSON(w, http.StatusOK, struct {
 		Health

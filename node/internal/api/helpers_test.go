@@ -30,6 +30,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fake is the node behind the handler: a scripted intake, jobs in memory and a real hub.
 type fake struct {
+	api.Intake
 	submit    func(context.Context, intake.Submission) (intake.Receipt, error)
 	redrive   func(context.Context, job.ID) (intake.Receipt, error)
 	redeliver func(context.Context, job.ID) error
@@ -74,7 +75,11 @@ func (f *fake) Submit(ctx context.Context, s intake.Submission) (intake.Receipt,
 func (f *fake) Redrive(ctx context.Context, id job.ID) (intake.Receipt, error) {
 	return f.redrive(ctx, id)
 }
-func (f *fake) Redeliver(ctx context.Context, id job.ID) error { return f.redeliver(ctx, id) }
+func (f *fake) Redeliver(ctx context.Context, id job.ID, _ func(*job.Request) error) error {
+	return f.redeliver(ctx, id)
+}
+func (f *fake) Drop(context.Context, job.ID) error  { return store.ErrNotFound }
+func (f *fake) Lock(context.Context, job.ID) func() { return func() {} }
 func (f *fake) List(ctx context.Context, q store.Query) (store.Page, error) {
 	return f.list(ctx, q)
 }
@@ -116,7 +121,7 @@ func (f *fake) put(s job.Snapshot) job.Snapshot {
 // handler returns the API handler for the fake, after edit has changed its Config.
 func (f *fake) handler(edit ...func(*api.Config)) http.Handler {
 	c := api.Config{
-		Intake: f, Jobs: f, Hub: f.hub,
+		Intake: f, Webhooks: f, Jobs: f, Hub: f.hub,
 		Standing:     func(ctx context.Context, e job.Entry) (apiwire.Standing, bool, error) { return f.standing(ctx, e) },
 		Draining:     func() bool { return f.draining },
 		Ready:        func() error { return f.notReady },

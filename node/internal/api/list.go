@@ -101,8 +101,8 @@ func (h *handler) list(w http.ResponseWriter, r *http.Request) int {
 
 // selectJobs returns the next page of the jobs that match a filter.
 func (h *handler) selectJobs(ctx context.Context, f jobFilter) (selection, error) {
-	if members, ok := h.Cluster.(interface{ Ready() error }); ok && f.scope != fanout.Node {
-		if err := members.Ready(); err != nil {
+	if h.Cluster != nil && f.scope != fanout.Node {
+		if err := h.Cluster.Ready(); err != nil {
 			return selection{}, err
 		}
 	}

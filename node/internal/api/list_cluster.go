@@ -14,13 +14,6 @@ import (
 // peerListTimeout is how long a page waits for a peer.
 const peerListTimeout = 5 * time.Second
 
-// absenceTracker is an optional interface of a Cluster.
-type absenceTracker interface {
-	PeerIDs() []string
-	// Away returns the members, other than the present ones, that may have unfinished work, or with results any job.
-	Away(ctx context.Context, present []string, results bool) []string
-}
-
 // skippedNode is a node whose jobs a page lacks.
 type skippedNode struct {
 	NodeID string `json:"node_id"`
@@ -52,7 +45,7 @@ func (h *handler) selectInScope(ctx context.Context, f jobFilter) (selection, er
 		Scope: f.scope, Timeout: peerListTimeout, Results: f.wantsFinished(),
 		Self: func(ctx context.Context) (selection, error) { return h.selectLocal(ctx, f) },
 		Member: func(ctx context.Context, id string) (selection, error) {
-			return selectAtPeer(ctx, h.members(), id, h.Region, path)
+			return selectAtPeer(ctx, h.Cluster, id, h.Region, path)
 		},
 		Region: func(ctx context.Context, name string) (selection, error) {
 			return selectAtPeer(ctx, h.otherRegions(), name, name, path+"&scope="+scopeCluster)

@@ -98,8 +98,8 @@ type resultNotFound struct {
 
 // absentWithResults returns the members that a lookup by idempotency key has not covered.
 func (h *handler) absentWithResults(r *http.Request) []string {
-	if t, ok := h.Cluster.(absenceTracker); ok && r.PathValue("id") == "" && !cluster.Forwarded(r.Context()) {
-		return t.Away(r.Context(), t.PeerIDs(), true)
+	if h.Cluster != nil && r.PathValue("id") == "" && !cluster.Forwarded(r.Context()) {
+		return h.Cluster.Away(r.Context(), h.Cluster.PeerIDs(), true)
 	}
 	return nil
 }

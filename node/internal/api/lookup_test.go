@@ -31,6 +31,9 @@ func (m *movers) ToHolder(w http.ResponseWriter, _ *http.Request, _ job.ID) int 
 	return http.StatusOK
 }
 
+func (m *movers) PeerIDs() []string                             { return nil }
+func (m *movers) Away(context.Context, []string, bool) []string { return nil }
+
 func (m *movers) ToKeyHolder(w http.ResponseWriter, r *http.Request, _ job.Key) int {
 	return m.ToHolder(w, r, job.ID{})
 }

@@ -28,27 +28,18 @@ const (
 
 var errSameNodeID = errors.New("one of its nodes has the ID of a node in this region, so their jobs cannot be told apart")
 
-// moveTracker is an optional interface of a failover.
-type moveTracker interface {
-	Receivers(within time.Duration) (regions []string, acceptedBefore time.Time)
-	MovedWithin(d time.Duration) bool
-	Tags(otherRegion string) (ours, theirs map[job.NodeTag]bool)
-}
-
 // regionsShareJobs reports whether two regions may have copies of the same finished job.
 func (h *handler) regionsShareJobs() bool {
-	moves, ok := h.Failover.(moveTracker)
-	return ok && moves.MovedWithin(followFilters)
+	return h.Failover != nil && h.Failover.MovedWithin(followFilters)
 }
 
 // withMovedJobs adds to this region's page the jobs that have left it. A job reaches its new region before it leaves the old one, so
 // the other regions must be asked last.
 func (h *handler) withMovedJobs(ctx context.Context, f jobFilter, own selection) selection {
-	moves, ok := h.Failover.(moveTracker)
-	if !ok {
+	if h.Failover == nil {
 		return own
 	}
-	regions, acceptedBefore := moves.Receivers(followFilters)
+	regions, acceptedBefore := h.Failover.Receivers(followFilters)
 	if len(regions) == 0 {
 		return own
 	}
@@ -65,14 +56,14 @@ func (h *handler) withMovedJobs(ctx context.Context, f jobFilter, own selection)
 	var result fanout.Result[selection]
 	result.Self = own
 	result.Regions, _ = exchange.AskAll(exchange.List{IDs: regions}, func(region string) (selection, error) {
-		return h.selectMovedTo(ctx, moves, region, f), nil
+		return h.selectMovedTo(ctx, region, f), nil
 	})
 	return mergePages(result.All(), f.query.Limit)
 }
 
-func (h *handler) selectMovedTo(ctx context.Context, moves moveTracker, region string, f jobFilter) selection {
+func (h *handler) selectMovedTo(ctx context.Context, region string, f jobFilter) selection {
 	found, err := selectAtPeer(ctx, h.otherRegions(), region, region, "/jobs?"+f.params.Encode())
-	ours, theirs := moves.Tags(region)
+	ours, theirs := h.Failover.Tags(region)
 	found.jobs = slices.DeleteFunc(found.jobs, func(j selected) bool {
 		tag := j.id.NodeTag()
 		if ours[tag] && theirs[tag] {
@@ -89,16 +80,15 @@ func (h *handler) selectMovedTo(ctx context.Context, moves moveTracker, region s
 
 // movedResult responds to GET /results for a job that has left this region, or else returns the regions that it could not ask.
 func (h *handler) movedResult(w http.ResponseWriter, r *http.Request) (found bool, absent []string) {
-	moves, ok := h.Failover.(moveTracker)
-	if _, fromPeer := cluster.HopOf(r); !ok || fromPeer || r.PathValue("id") != "" {
+	if _, fromPeer := cluster.HopOf(r); h.Failover == nil || fromPeer || r.PathValue("id") != "" {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), peerListTimeout)
 	defer cancel()
-	regions, _ := moves.Receivers(followResults)
+	regions, _ := h.Failover.Receivers(followResults)
 	for _, region := range regions {
 		id, result, err := h.resultIn(ctx, region, onlyStart+"&"+r.URL.RawQuery)
-		if ours, theirs := moves.Tags(region); !id.IsZero() && ours[id.NodeTag()] {
+		if ours, theirs := h.Failover.Tags(region); !id.IsZero() && ours[id.NodeTag()] {
 			if !theirs[id.NodeTag()] {
 				h.relayResult(w, r, region, result)
 				return true, nil

@@ -38,8 +38,8 @@ func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool)
 		return h.fail(w, r, err)
 	}
 	list := targetList{Targets: []apiwire.Target{}, Scope: string(q.scope)}
-	if receivers, ok := h.Targets.(interface{ PendingWebhooks(host string) int }); ok && !paused && q.host != "" {
-		list.PendingWebhooks = receivers.PendingWebhooks(q.host)
+	if !paused && q.host != "" {
+		list.PendingWebhooks = h.Targets.PendingWebhooks(q.host)
 	}
 	if list.Status, err = h.applyPause(r.Context(), q); err != nil {
 		return h.fail(w, r, err)

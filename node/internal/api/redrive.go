@@ -31,7 +31,7 @@ func (d redriveRequest) serve(h lookup, w http.ResponseWriter, r *http.Request) 
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	unlock := h.lockJob(r.Context(), id)
+	unlock := h.Webhooks.Lock(r.Context(), id)
 	got, err := d.submit(r.Context(), h.Intake, id)
 	unlock()
 	if err != nil {

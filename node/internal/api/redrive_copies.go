@@ -79,7 +79,7 @@ func (h *handler) redrivenIn(ctx context.Context, scope fanout.Scope, jobs []job
 	path := redrivenPath + "?ids=" + strings.Join(ids, ",")
 	result, _ := fanout.Ask(ctx, h.Peers, fanout.Request[redrivenJobs]{
 		Scope: scope, Timeout: peerListTimeout,
-		Member: getJSON[redrivenJobs](h.members(), path), Region: getJSON[redrivenJobs](h.otherRegions(), path+"&scope=region"),
+		Member: getJSON[redrivenJobs](h.Cluster, path), Region: getJSON[redrivenJobs](h.otherRegions(), path+"&scope=region"),
 	})
 	for _, found := range result.All() {
 		all.JobIDs = append(all.JobIDs, found.JobIDs...)
@@ -97,17 +97,4 @@ func (h *handler) redrivenIn(ctx context.Context, scope fanout.Scope, jobs []job
 		}
 	}
 	return all
-}
-
-// jobLocker is an optional interface of a webhookControl.
-type jobLocker interface {
-	Lock(ctx context.Context, id job.ID) (unlock func())
-}
-
-// lockJob keeps a job from returning to its owner before its redrive has marked it.
-func (h *handler) lockJob(ctx context.Context, id job.ID) (unlock func()) {
-	if l, ok := h.Webhooks.(jobLocker); ok {
-		return l.Lock(ctx, id)
-	}
-	return func() {}
 }

@@ -15,12 +15,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// requestEditor is an optional interface of an Intake.
-type requestEditor interface {
-	// RedriveEdited is Redrive with a request that edit has changed.
-	RedriveEdited(ctx context.Context, id job.ID, edit func(*job.Request) error) (intake.Receipt, error)
-}
-
 // redriveRequest is the body of a redrive.
 type redriveRequest struct {
 	changes job.HeaderChanges
@@ -51,11 +45,7 @@ func (d redriveRequest) submit(ctx context.Context, in Intake, id job.ID) (intak
 	if d.changes.Empty() && d.confine == nil {
 		return in.Redrive(ctx, id)
 	}
-	editor, ok := in.(requestEditor)
-	if !ok {
-		return intake.Receipt{}, fault.New(fault.Invalid, "this node cannot replace the headers of a job")
-	}
-	return editor.RedriveEdited(ctx, id, func(q *job.Request) error {
+	return in.RedriveEdited(ctx, id, func(q *job.Request) error {
 		if err := checkRouteHeaders(id, q, d.changes.Headers); err != nil {
 			return err
 		}

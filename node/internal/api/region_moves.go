@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -20,6 +21,12 @@ type failover interface {
 	RegionFor(ctx context.Context, q *job.Request) string
 	// Moving reports whether a lookup can miss a job because it is moving between regions.
 	Moving() bool
+	// MovedWithin reports whether jobs have lately moved between regions.
+	MovedWithin(d time.Duration) bool
+	// Receivers returns the regions that have lately got jobs of this one, and a time before which those were accepted.
+	Receivers(within time.Duration) (regions []string, acceptedBefore time.Time)
+	// Tags returns the tags of the nodes in this region and in another.
+	Tags(otherRegion string) (ours, theirs map[job.NodeTag]bool)
 
 	Drain(ctx context.Context, region string, all bool) (client.RegionMove, error)
 	DrainProgress(ctx context.Context, region string) (client.RegionMove, error)

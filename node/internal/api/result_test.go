@@ -41,6 +41,9 @@ type neighbor struct {
 	asked []string
 }
 
+func (n *neighbor) PeerIDs() []string                             { return nil }
+func (n *neighbor) Away(context.Context, []string, bool) []string { return nil }
+
 func (n *neighbor) ToKeyHolder(w http.ResponseWriter, _ *http.Request, key job.Key) int {
 	name := key.UserID + "/" + key.Name
 	n.asked = append(n.asked, name)

@@ -51,11 +51,6 @@ func getJSON[T any](peers getter, path string) func(ctx context.Context, id stri
 	}
 }
 
-func (h *handler) members() getter {
-	members, _ := h.Cluster.(getter)
-	return members
-}
-
 func (h *handler) otherRegions() getter { return exchange.Regions{Router: h.Regions} }
 
 // coverage says what a report with a scope covers.
@@ -73,7 +68,7 @@ func (c coverage) nodes() int { return c.Nodes }
 func gather[T interface{ nodes() int }](ctx context.Context, h *handler, scope fanout.Scope, path string, own T) ([]T, coverage, []string) {
 	fromRegion := getJSON[T](h.otherRegions(), path+"&scope=region")
 	result, _ := fanout.Ask(ctx, h.Peers, fanout.Request[T]{
-		Scope: scope, Timeout: reportTimeout, Member: getJSON[T](h.members(), path),
+		Scope: scope, Timeout: reportTimeout, Member: getJSON[T](h.Cluster, path),
 		Region: func(ctx context.Context, name string) (T, error) {
 			report, err := fromRegion(ctx, name)
 			if err == nil && report.nodes() == 0 { // it has ignored the scope, and reported only one node

@@ -29,6 +29,8 @@ type Targets interface {
 	Targets() []apiwire.Target
 	// Target returns the targets of a host, including their tenant queues. host is in the form of job.HostOf.
 	Target(host string) []apiwire.Target
+	// PendingWebhooks counts the webhooks that wait for a host.
+	PendingWebhooks(host string) int
 	// Pause pauses or resumes dispatch to a host.
 	Pause(ctx context.Context, host string, paused bool) error
 	// Limit replaces a host's limit override. It also resets the rates of tenants that their own failures had slowed down.

@@ -22,12 +22,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
-// answerFinder is an optional interface of a Cluster.
-type answerFinder interface {
-	// ToAnswerHolder is ToHolder for an answer.
-	ToAnswerHolder(w http.ResponseWriter, r *http.Request, skip func(member string) bool) int
-}
-
 // answerRoutes returns the routes that resume and cancel an answer. The port of a route with replay serves them without a token.
 func (h *handler) answerRoutes() []mux.Route {
 	resume := h.declare("GET "+answers.PeerPrefix+"{id}", mux.Peer, h.resumeAnswer)
@@ -161,8 +155,8 @@ func (h *handler) findAnswer(w http.ResponseWriter, r *http.Request, next string
 			return nil, h.fail(w, r, errAnswerGone)
 		}
 	}
-	if members, ok := h.Cluster.(answerFinder); ok {
-		status = members.ToAnswerHolder(w, r, func(member string) bool { return node != "" && table.TagOf(member) != node })
+	if h.Cluster != nil {
+		status = h.Cluster.ToAnswerHolder(w, r, func(member string) bool { return node != "" && table.TagOf(member) != node })
 	}
 	if status == 0 {
 		status = h.inOtherRegion(w, r)

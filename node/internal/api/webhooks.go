@@ -13,6 +13,8 @@ import (
 type webhookControl interface {
 	Drop(ctx context.Context, id job.ID) error
 	Redeliver(ctx context.Context, id job.ID, edit func(*job.Request) error) error
+	// Lock keeps a job from returning to its owner before its redrive has marked it.
+	Lock(ctx context.Context, id job.ID) (unlock func())
 }
 
 // webhookChange is the response to a webhook's redrive or cancellation.
@@ -27,9 +29,6 @@ type webhookChange struct {
 
 // dropWebhook serves POST /jobs/{id}/webhook/cancel, which fails a pending delivery.
 func (h lookup) dropWebhook(w http.ResponseWriter, r *http.Request) int {
-	if h.Webhooks == nil {
-		return h.fail(w, r, fault.New(fault.Invalid, "this node cannot drop webhooks"))
-	}
 	id, err := idOf(r)
 	if err != nil {
 		return h.fail(w, r, err)
@@ -84,10 +83,6 @@ func (d redriveRequest) redeliver(h lookup, w http.ResponseWriter, r *http.Reque
 	}
 	switch err = h.checkWebhookState(r, id); {
 	case err != nil:
-	case h.Webhooks == nil && d.changes.Empty():
-		err = h.Intake.Redeliver(r.Context(), id)
-	case h.Webhooks == nil:
-		err = fault.New(fault.Invalid, "this node cannot replace the headers of a webhook")
 	case d.changes.Empty():
 		err = h.Webhooks.Redeliver(r.Context(), id, nil)
 	default:

@@ -63,6 +63,7 @@ type Handoff struct {
 	resumed    chan struct{} // closed when Resume has returned
 
 	finished  *FinishedJobs
+	announce  func(context.Context, []store.Handed)
 	leaveKeys func(context.Context, []uint64)
 	// announced holds the keys that the peers have from leaveKeys, sorted. announcing guards it.
 	announced  []uint64
@@ -88,6 +89,7 @@ func (c *Cluster) NewHandoff(cfg HandoffConfig) (*Handoff, error) {
 	h := &Handoff{rebalance: cfg.Rebalance, logger: c.cfg.Logger, stopResume: make(chan struct{}, 1), resumed: make(chan struct{})}
 	h.moves, h.doubts = moves{Agenda: cfg.Scheduler, Jobs: cfg.Store, successors: peers, mover: cfg.Mover}, make(chan struct{}, 1)
 	h.finished = cfg.Finished
+	h.announce = cfg.Announce
 	h.leaveKeys = cfg.LeaveKeys
 	if s, ok := cfg.Store.(FinishedJobStore); ok {
 		send.Finished = h.finished.Next

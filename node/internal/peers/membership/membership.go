@@ -190,7 +190,7 @@ func (c *Cluster) Status() cluster.Status {
 	if c.source.assignments == nil { // the placement then covers only routes
 		s.Algorithm = "rendezvous"
 	}
-	if _, static := c.source.view.(*cluster.Static); static {
+	if c.source.view.Roster().Fixed {
 		s.Nodes = c.withProbedStates(s.Nodes)
 	}
 	return s

@@ -30,9 +30,8 @@ func (c *Cluster) OwnerOfFinished(ctx context.Context, j *job.Job) string {
 
 // ImportWith replaces the store as the receiver of finished jobs. It must be called before the node serves.
 func (h *Handoff) ImportWith(importer handoff.Importer) {
-	if copies, ok := h.receiver.Copies.(announcingImporter); ok {
-		copies.Importer = importer
-		h.receiver.Copies = copies
+	if h.receiver.Copies != nil {
+		h.receiver.Copies = announcingImporter{importer, h.announce}
 	}
 }
 
