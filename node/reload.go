@@ -219,7 +219,7 @@ func (l *reloader) applyFile(fresh *Config, r settings.Report) ([]settings.Warni
 	if err := errorOf(r); err != nil {
 		return nil, err
 	}
-	l.targets.Reload(fresh.Targets.forPolicy(), fresh.Webhooks.forPolicy())
+	l.targets.Reload(fresh.Targets, fresh.Webhooks)
 	if removed := slices.Sorted(maps.Keys(routes.Routes())); len(removed) > 0 && len(fresh.Routes) == 0 {
 		r.Warnf("CONFIG_PATH", "%s has no routes, so the node has removed %s", l.cfg.ConfigPath, strings.Join(removed, ", "))
 	}

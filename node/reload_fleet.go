@@ -113,12 +113,9 @@ func (l *reloader) regionDigests() map[string][]string {
 	applied := cmp.Or(l.applied.Load(), &l.cfg)
 	neutral := *applied
 	neutral.Routes = convertValues(applied.Routes, func(r Route) Route {
-		if r.Backends != nil {
-			backends := slices.Clone(*r.Backends)
-			for i, b := range backends {
-				backends[i].URL = strings.ReplaceAll(b.URL, l.cfg.Regions.Self, "")
-			}
-			r.Backends = &backends
+		r.Backends = slices.Clone(r.Backends)
+		for i, b := range r.Backends {
+			r.Backends[i].URL = strings.ReplaceAll(b.URL, l.cfg.Regions.Self, "")
 		}
 		return r
 	})
@@ -135,9 +132,13 @@ func (l *reloader) regionDigests() map[string][]string {
 // fileSum returns a hash of what the YAML file configures, including the API keys. Comments and order do not affect it.
 // A new field of Route needs omitempty, or the hash would differ from that of the previous release.
 func (c *Config) fileSum() [sha256.Size]byte {
-	routes := convertValues(c.Routes, func(r Route) Route {
+	routes := convertValues(c.Routes, func(r Route) []any {
 		r.Listen = "" // each node may have an address of its own
-		return r
+		parts := []any{r}
+		for _, b := range r.Backends {
+			parts = append(parts, string(b.APIKey)) // a Secret is encoded as a constant
+		}
+		return parts
 	})
 	text, _ := json.Marshal(routes) // cannot fail for valid routes; fmt would print their pointers
 	return sha256.Sum256(fmt.Append(text, c.Targets, c.Webhooks))

@@ -220,8 +220,12 @@ func TestChangedCertificateNeedsNoReload(t *testing.T) {
 }
 
 func TestTheSameFileKeepsItsDigest(t *testing.T) {
-	c := Config{Routes: map[string]Route{"a": {Backends: &[]Backend{{}}}}}
-	if sum := c.fileSum(); hex.EncodeToString(sum[:8]) != "ddece2e37bec9a0b" {
+	c := Config{Routes: map[string]Route{"a": {Backends: []Backend{{}}}}}
+	if sum := c.fileSum(); hex.EncodeToString(sum[:8]) != "1dde836b8cfbdb62" {
 		t.Errorf("got %x; give the digests in drift.message a new field number, once in each release", sum[:8])
+	}
+	before := c.fileSum()
+	if c.Routes["a"].Backends[0].APIKey = "another"; c.fileSum() == before {
+		t.Error("the digest ignores an API key")
 	}
 }

@@ -52,7 +52,7 @@ type limitWiring struct {
 func (w *limitWiring) build(ctx context.Context) (err error) {
 	w.users = w.newUserPolicy()
 	w.policy, err = targets.LoadPolicy(ctx, targets.Config{
-		Targets: w.cfg.Targets.forPolicy(), Webhooks: w.cfg.Webhooks.forPolicy(), HintTTL: w.cfg.Pacing.HintTTL(), Idle: w.cfg.Pacing.Idle(),
+		Targets: w.cfg.Targets, Webhooks: w.cfg.Webhooks, HintTTL: w.cfg.Pacing.HintTTL(), Idle: w.cfg.Pacing.Idle(),
 		BackoffMax: w.cfg.RetryMaxBackoff(), Cooldown: w.cfg.cooldown(), Store: w.storage.store, Logger: w.deps.Logger,
 	})
 	return err

@@ -19,7 +19,7 @@ func TestFlyGPUExampleUsesTheNearestServerAndSpillsToAllRegions(t *testing.T) {
 	if err != nil || len(warnings) > 0 {
 		t.Fatalf("%v, warnings %v", err, warnings)
 	}
-	backends := *cfg.Routes["llm"].Backends
+	backends := cfg.Routes["llm"].Backends
 	if len(backends) != 2 {
 		t.Fatalf("backends: %+v", backends)
 	}

@@ -13,7 +13,7 @@ import (
 
 func TestOnlyTheOwnerReachesABatch(t *testing.T) {
 	withKeys := func(c *node.Config) {
-		c.Routes = map[string]node.Route{"api": {Backends: &[]node.Backend{{URL: "http://target.test", APIKey: fixture.PlantedKey}}, LocalBatches: true}}
+		c.Routes = map[string]node.Route{"api": {Backends: []node.Backend{{URL: "http://target.test", APIKey: fixture.PlantedKey}}, LocalBatches: true}}
 	}
 	for name, tt := range map[string]struct {
 		edit               []func(*node.Config)

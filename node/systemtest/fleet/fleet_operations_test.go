@@ -58,7 +58,7 @@ func TestUsageCoversTheFleetThroughAPartition(t *testing.T) {
 func TestDailyLimitCoversRunningAndFinishedCallsOfOtherRegions(t *testing.T) {
 	limit := func(c *node.Config) {
 		r := c.Routes["api"]
-		r.Users = &map[string]node.UserLimits{"*": {TokensPerDay: new(int64(500))}}
+		r.Users = map[string]node.UserLimits{"*": {TokensPerDay: new(int64(500))}}
 		c.Routes["api"] = r
 	}
 	fixture.PlaySpill(t, []string{"ord-1", "ord-2", "iad-1", "iad-2", "ams"}, func(t *testing.T, s *fixture.SpillFleet) {
@@ -159,7 +159,7 @@ func TestCallWaitsForTheResumeInTheOnlyRegionWithItsModel(t *testing.T) {
 		setPausedAt(s, "ams", "api", false)
 		call.WantFrom(t, "ams")
 	}, func(c *node.Config) {
-		(*c.Routes["api"].Backends)[0].Models = map[string]string{c.Regions.Self: c.Regions.Self}
+		c.Routes["api"].Backends[0].Models = map[string]string{c.Regions.Self: c.Regions.Self}
 	})
 }
 

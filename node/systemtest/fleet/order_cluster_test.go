@@ -53,7 +53,7 @@ func arrivals(r *fixture.Cluster, key string) (numbers []int) {
 
 // ownedRoute adds a route whose calls go to the route's owner instead of the user's.
 func ownedRoute(c *node.Config) {
-	c.Routes = map[string]node.Route{"api": {Backends: &[]node.Backend{{URL: "http://target.test"}}}}
+	c.Routes = map[string]node.Route{"api": {Backends: []node.Backend{{URL: "http://target.test"}}}}
 }
 
 // disturb injects one random fault, and returns once all nodes run again.

@@ -29,5 +29,5 @@ func TestViaSendsCallsToTheRoutesOwnerInAnotherRegion(t *testing.T) {
 		if min(first, second) != 0 || max(first, second) != 24 {
 			t.Errorf("the nodes served %v and %v of 24 calls", first, second)
 		}
-	}, func(c *node.Config) { (*c.Routes["api"].Backends)[0].MaxConcurrent = 100 })
+	}, func(c *node.Config) { c.Routes["api"].Backends[0].MaxConcurrent = 100 })
 }

@@ -38,7 +38,7 @@ func TestViaListsTheModelsOfTheRegionsThatACallMayReach(t *testing.T) {
 		s.Net.Heal(s.Node.Machine, s.Nodes["iad"].Machine)
 	}, func(c *node.Config) {
 		fixture.SpillTo(map[string][]string{"ord": {"all"}, "iad": {"ord"}}[c.Regions.Self]...)(c)
-		own := &(*c.Routes["api"].Backends)[0]
+		own := &c.Routes["api"].Backends[0]
 		own.Models = map[string]string{c.Regions.Self: c.Regions.Self}
 	})
 }

@@ -18,7 +18,7 @@ import (
 // servedByHTTP replaces the backends of iad with the server llm.test, and leaves ord without any.
 func servedByHTTP(c *node.Config) {
 	c.Routes["api"] = map[string]node.Route{
-		"ord": {Backends: &[]node.Backend{{Regions: []string{"iad"}}}, ResumeFor: time.Minute},
+		"ord": {Backends: []node.Backend{{Regions: []string{"iad"}}}, ResumeFor: time.Minute},
 		"iad": {URL: "http://llm.test"},
 	}[c.Regions.Self]
 }
@@ -94,8 +94,8 @@ func TestViaKeepsPriorityAndFairShareInAnotherRegion(t *testing.T) {
 			t.Errorf("the calls started in the order %q", order)
 		}
 	}, fixture.WithUserTokens, func(c *node.Config) {
-		own := &(*c.Routes["api"].Backends)[0]
-		own.APIKey, own.MaxConcurrent = "key-of-"+c.Regions.Self, 1
+		own := &c.Routes["api"].Backends[0]
+		own.APIKey, own.MaxConcurrent = node.Secret("key-of-"+c.Regions.Self), 1
 	})
 }
 
@@ -106,7 +106,7 @@ func TestViaLendsNoAPIKeyToARouteWithoutKeys(t *testing.T) {
 		s.StartViaRequest(http.MethodGet, "/routes", "").Want(t, 200, `"name":"region:iad","region":"iad","health":"bad_key"`)
 	}, func(c *node.Config) {
 		if c.Regions.Self == "iad" {
-			(*c.Routes["api"].Backends)[0].APIKey = "key-of-iad"
+			c.Routes["api"].Backends[0].APIKey = "key-of-iad"
 		}
 	})
 }
@@ -134,7 +134,7 @@ func TestViaFindsAModelThatOnlyAnotherRegionHas(t *testing.T) {
 		s.StartModelCall("ams").WantFrom(t, "ams")
 		s.StartModelCall("none").Want(t, http.StatusNotFound, "model_not_found")
 	}, func(c *node.Config) {
-		(*c.Routes["api"].Backends)[0].Models = map[string]string{c.Regions.Self: c.Regions.Self}
+		c.Routes["api"].Backends[0].Models = map[string]string{c.Regions.Self: c.Regions.Self}
 	})
 }
 

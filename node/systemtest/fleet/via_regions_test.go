@@ -207,7 +207,7 @@ func TestViaCarriesALargeBodyToARouteWithOneURL(t *testing.T) {
 		}
 	}, func(c *node.Config) {
 		c.Routes["api"] = map[string]node.Route{
-			"ord": {Backends: &[]node.Backend{{Regions: []string{"all"}}}},
+			"ord": {Backends: []node.Backend{{Regions: []string{"all"}}}},
 			"iad": {URL: "http://gpu-iad.test/v1"},
 		}[c.Regions.Self]
 	})

@@ -15,7 +15,7 @@ import (
 // withKeyedRoute gives the route an API key, and no setting that shows which API its backend has.
 func withKeyedRoute(url string, edit ...func(*node.Route)) func(*node.Config) {
 	return func(c *node.Config) {
-		route := node.Route{Backends: &[]node.Backend{{URL: url, APIKey: fixture.PlantedKey, MaxConcurrent: 4}}, Listen: ":3000"}
+		route := node.Route{Backends: []node.Backend{{URL: url, APIKey: fixture.PlantedKey, MaxConcurrent: 4}}, Listen: ":3000"}
 		for _, e := range edit {
 			e(&route)
 		}

@@ -22,7 +22,7 @@ func shownBackends(list ...node.Backend) func(*node.Config) {
 	return func(c *node.Config) {
 		fixture.WithUserTokens(c)
 		c.Auth.AdminTokens = []string{"token-of-admin"}
-		c.Routes = map[string]node.Route{"api": {Backends: &list}}
+		c.Routes = map[string]node.Route{"api": {Backends: list}}
 	}
 }
 

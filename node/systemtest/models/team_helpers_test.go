@@ -50,7 +50,7 @@ func (s *teamStage) configure(c *node.Config) {
 	c.FollowRedirects = 1
 	c.Routes = map[string]node.Route{"api": {
 		URLs: "http://gpu.test", MaxConcurrent: 4, Listen: ":3000", LocalBatches: true, IsolateUsers: new(true),
-		Users: &map[string]node.UserLimits{"bob": {TokensPerDay: new(int64(1000))}},
+		Users: map[string]node.UserLimits{"bob": {TokensPerDay: new(int64(1000))}},
 	}}
 }
 

@@ -64,7 +64,7 @@ func TestUserTokenReachesTheOperatorsPoolButNotWhereThatRedirects(t *testing.T) 
 			t.Error("Bob has followed the redirect")
 		}
 	}, func(c *node.Config) {
-		c.Routes["api"] = node.Route{Backends: &[]node.Backend{{URL: "http://member.test", MaxConcurrent: 1}}}
+		c.Routes["api"] = node.Route{Backends: []node.Backend{{URL: "http://member.test", MaxConcurrent: 1}}}
 	})
 }
 

@@ -66,7 +66,7 @@ func checkIsolationAcrossAHop(t *testing.T, isolation func(*node.Config)) {
 				t.Errorf("the backend got the headers %s", text)
 			}
 		}
-	}, fixture.WithUserTokens, isolation, func(c *node.Config) { (*c.Routes["api"].Backends)[0].APIKey = fixture.PlantedKey })
+	}, fixture.WithUserTokens, isolation, func(c *node.Config) { c.Routes["api"].Backends[0].APIKey = fixture.PlantedKey })
 }
 
 func TestVaryingTheAPIKeyBuysNoLargerShare(t *testing.T) {
@@ -94,7 +94,7 @@ func TestVaryingTheAPIKeyBuysNoLargerShare(t *testing.T) {
 			t.Errorf("Bob has not got every second call: %v", order)
 		}
 	}, fixture.WithUserTokens, func(c *node.Config) {
-		c.Routes = map[string]node.Route{"api": {Backends: &[]node.Backend{{URL: "http://target.test", MaxConcurrent: 1}}}}
+		c.Routes = map[string]node.Route{"api": {Backends: []node.Backend{{URL: "http://target.test", MaxConcurrent: 1}}}}
 	})
 }
 

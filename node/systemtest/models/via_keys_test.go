@@ -94,7 +94,7 @@ func TestBackendWithoutAKeyGetsNoToken(t *testing.T) {
 		}
 	}, fixture.WithUserTokens, func(c *node.Config) {
 		backends := []node.Backend{{URL: "http://target.test"}, {URL: "http://receiver.test", APIKey: fixture.PlantedKey, SpillAfter: time.Minute}}
-		c.Routes = map[string]node.Route{"api": {Backends: &backends}}
+		c.Routes = map[string]node.Route{"api": {Backends: backends}}
 	})
 }
 

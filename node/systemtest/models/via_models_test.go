@@ -112,7 +112,7 @@ func serveRoute(s *fixture.Stage, route node.Route) {
 func twoURLs() node.Route { return node.Route{URLs: "http://a.test http://b.test"} }
 
 func twoBackends() node.Route {
-	return node.Route{Backends: &[]node.Backend{{URL: "http://a.test"}, {URL: "http://b.test"}}}
+	return node.Route{Backends: []node.Backend{{URL: "http://a.test"}, {URL: "http://b.test"}}}
 }
 
 // wantServedBy makes several calls at once, and checks that a host serves them all.
@@ -219,7 +219,7 @@ func TestRouteListsTheModelsOfAllBackends(t *testing.T) {
 		newListingServer(s, "a.test", modelsOn("shared", "org/a"))
 		newListingServer(s, "b.test", modelsOn("shared", "b"))
 		newListingServer(s, "c.test", modelsOn("large-eu", "hidden"))
-		serveRoute(s, node.Route{Backends: &[]node.Backend{
+		serveRoute(s, node.Route{Backends: []node.Backend{
 			{URL: "http://a.test"}, {URL: "http://b.test"}, {URL: "http://c.test", Models: map[string]string{"large": "large-eu"}},
 		}})
 		get := func(path string) *fixture.ViaCall {
@@ -261,7 +261,7 @@ func TestBackendsWithoutModelsServeTheirOwnPaths(t *testing.T) {
 func TestBackendGetsItsOwnNameForTheModel(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		a := newListingServer(s, "a.test", modelBehaviour{llama: true})
-		serveRoute(s, node.Route{Backends: &[]node.Backend{
+		serveRoute(s, node.Route{Backends: []node.Backend{
 			{URL: "http://a.test/deployments/fixed", Models: map[string]string{"large": "large-eu"}},
 		}})
 		for _, prompt := range []string{"Hi", strings.Repeat("x", 1<<20)} {

@@ -18,7 +18,7 @@ func TestRouteMergesNativeModelLists(t *testing.T) {
 				s.Fleet.Target(name + ".test").Reply(nodetest.Text(`{"models":[` + entry(name) + "," + entry("shared") + "]}"))
 			}
 			s.Fleet.Target("d.test").Stop()
-			serveRoute(s, node.Route{Backends: &[]node.Backend{
+			serveRoute(s, node.Route{Backends: []node.Backend{
 				{URL: "http://a.test"}, {URL: "http://b.test"}, {URL: "http://d.test"},
 				{URL: "http://c.test", Models: map[string]string{"renamed": "c"}},
 			}})

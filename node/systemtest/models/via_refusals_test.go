@@ -17,7 +17,7 @@ type refuser = func(nodetest.Request) (nodetest.Reply, bool)
 func keyedBackends(n int) func(*node.Config) {
 	var backends []node.Backend
 	for i := range n {
-		backends = append(backends, node.Backend{URL: fmt.Sprintf("http://k%d.test", i), APIKey: fmt.Sprint("key-", i)})
+		backends = append(backends, node.Backend{URL: fmt.Sprintf("http://k%d.test", i), APIKey: node.Secret(fmt.Sprint("key-", i))})
 	}
 	return fixture.RouteWith(backends...)
 }

@@ -32,7 +32,7 @@ func TestViaTreatsASharedQuotaAsOne(t *testing.T) {
 	} {
 		var backends []node.Backend
 		for i := range tt.keys {
-			backends = append(backends, node.Backend{URL: "http://a.test", Name: fmt.Sprint("key", i), APIKey: fmt.Sprint("secret-", i)})
+			backends = append(backends, node.Backend{URL: "http://a.test", Name: fmt.Sprint("key", i), APIKey: node.Secret(fmt.Sprint("secret-", i))})
 		}
 		t.Run(tt.name, func(t *testing.T) {
 			fixture.Play(t, func(t *testing.T, s *fixture.Stage) {

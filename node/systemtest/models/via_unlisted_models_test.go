@@ -86,7 +86,7 @@ func TestUnlistedModelGoesToAProvider(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		newListingServer(s, "a.test", llamaWith("small"))
 		newListingServer(s, "b.test", modelBehaviour{owner: "somebody", listed: []string{"x", "y"}, unlisted: "alias", key: "k"})
-		serveRoute(s, node.Route{Backends: &[]node.Backend{{URL: "http://a.test"}, {URL: "http://b.test", APIKey: "k"}}})
+		serveRoute(s, node.Route{Backends: []node.Backend{{URL: "http://a.test"}, {URL: "http://b.test", APIKey: "k"}}})
 		s.FromLoopback()
 		wantServedBy(s, "b.test", "alias")
 	})

@@ -17,7 +17,7 @@ import (
 
 // limitedRoute adds r as the route "api" with limits for every user, and the route "plain" without any.
 func limitedRoute(r node.Route, limits node.UserLimits) func(*node.Config) {
-	r.LocalBatches, r.Users = true, &map[string]node.UserLimits{"*": limits}
+	r.LocalBatches, r.Users = true, map[string]node.UserLimits{"*": limits}
 	return func(c *node.Config) { c.Routes = map[string]node.Route{"api": r, "plain": {URL: "http://target.test"}} }
 }
 

@@ -27,7 +27,7 @@ func tokensToday(s *fixture.Stage, user string) (tokens int64) {
 func TestBurstWithoutMaxTokensStaysNearTheDailyLimit(t *testing.T) {
 	limits := map[string]node.UserLimits{"ada": {TokensPerDay: new(int64(20_000))}, "bob": {TokensPerDay: new(int64(2_000_000))}}
 	route := func(c *node.Config) {
-		c.Routes = map[string]node.Route{"api": {URL: "http://target.test", Users: &limits}}
+		c.Routes = map[string]node.Route{"api": {URL: "http://target.test", Users: limits}}
 	}
 	scene := func(t *testing.T, s *fixture.Stage, nodes ...*nodetest.Node) {
 		burst := func(user string, tokens int) (calls []*fixture.ViaCall) {

@@ -27,7 +27,7 @@ func checkReleasedTeam(t *testing.T, s *fixture.Stage) {
 	s.Node.Configure(fixture.WithUserTokens)
 	s.Node.Configure(func(c *node.Config) {
 		c.Auth.AdminTokens = []string{"token-of-admin"}
-		c.Routes = map[string]node.Route{"api": {IsolateUsers: new(true), Backends: &[]node.Backend{
+		c.Routes = map[string]node.Route{"api": {IsolateUsers: new(true), Backends: []node.Backend{
 			{Name: "a", URL: "http://127.0.0.1:9000", APIKey: "sk-secret"},
 			{Name: "b", URL: "http://127.0.0.1:9001", APIKey: "sk-secret"},
 		}}}

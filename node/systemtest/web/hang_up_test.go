@@ -83,7 +83,7 @@ func TestWebHangUpReachesTheBackendInAnotherRegion(t *testing.T) {
 		wantUsualTimeKept(s.Stage, s.GPUs["iad"])
 	}, oneSlotService("http://gpu-iad.test", 0), func(c *node.Config) {
 		if c.Regions.Self == "ord" {
-			c.Routes["api"] = node.Route{Backends: &[]node.Backend{{Regions: []string{"all"}}}, PlainHTTP: true}
+			c.Routes["api"] = node.Route{Backends: []node.Backend{{Regions: []string{"all"}}}, PlainHTTP: true}
 		}
 	})
 }

@@ -97,7 +97,7 @@ func TestPlainHangUpKeepsTheSlotInAnotherRegion(t *testing.T) {
 		wantSlotKept(s.Stage, s.GPUs["iad"], nodetest.Text("rows").Late(queryTime), "", queryTime)
 	}, oneSlotService("http://gpu-iad.test", 0), func(c *node.Config) {
 		if c.Regions.Self == "ord" {
-			c.Routes["api"] = node.Route{Backends: &[]node.Backend{{Regions: []string{"all"}}}, PlainHTTP: true}
+			c.Routes["api"] = node.Route{Backends: []node.Backend{{Regions: []string{"all"}}}, PlainHTTP: true}
 		}
 	})
 }

@@ -58,7 +58,7 @@ func TestWebRequestsNeedNoDisk(t *testing.T) {
 
 func onlyOtherRegionsFromOrd(c *node.Config) {
 	if c.Regions.Self == "ord" {
-		fixture.OwnPort(node.Route{Backends: &[]node.Backend{{Regions: []string{"all"}}}})(c)
+		fixture.OwnPort(node.Route{Backends: []node.Backend{{Regions: []string{"all"}}}})(c)
 	}
 }
 

@@ -51,7 +51,7 @@ func playRegionalSite(t *testing.T, names []string, backends int, test func(*tes
 				for _, b := range s.backends[region] {
 					list = append(list, node.Backend{URL: b.URL(""), MaxConcurrent: 3})
 				}
-				route = node.Route{Backends: &list}
+				route = node.Route{Backends: list}
 			}
 			n := f.Node(name, fixture.OwnPort(route), func(c *node.Config) {
 				if fixture.ConfigureRegions(c, name, names); !hasRegions {

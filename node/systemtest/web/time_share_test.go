@@ -180,7 +180,7 @@ func TestTimeShareInAnotherRegion(t *testing.T) {
 	}, func(c *node.Config) {
 		c.Routes = map[string]node.Route{"api": {URLs: "http://web.test", MaxConcurrent: 4, PlainHTTP: true}}
 		if c.Regions.Self == "ord" {
-			c.Routes["api"] = node.Route{Backends: &[]node.Backend{{Regions: []string{"all"}}}, PlainHTTP: true}
+			c.Routes["api"] = node.Route{Backends: []node.Backend{{Regions: []string{"all"}}}, PlainHTTP: true}
 		}
 	})
 }

@@ -147,7 +147,7 @@ func wantOnlyAnswerToPass(s *fixture.Stage, session string) {
 
 func TestAnswerInAKnownSessionNeedsNoSlot(t *testing.T) {
 	const url = "http://target.test"
-	oneEach := &map[string]node.UserLimits{"*": {MaxConcurrent: new(1)}}
+	oneEach := map[string]node.UserLimits{"*": {MaxConcurrent: new(1)}}
 	for name, tt := range map[string]struct {
 		route    node.Route
 		slots    int

@@ -13,8 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// Target holds the configured limits of one target or one webhook receiver. It mirrors node.Target, which has
-// to stay in package node for compatibility.
+// Target holds the configured limits of one target or one webhook receiver.
 type Target struct {
 	RPS           float64       // requests per second
 	MaxConcurrent int           // requests in flight
@@ -38,7 +37,7 @@ type Target struct {
 	MaxConcurrentPerTenant int  // jobs of one tenant in flight; 0 means no limit
 }
 
-// Targets holds the configured limits of all targets, or of all webhook receivers. It mirrors node.Targets.
+// Targets holds the configured limits of all targets, or of all webhook receivers.
 type Targets struct {
 	Default Target
 	Hosts   map[string]Target // by job.HostOf; a key such as *.example.com matches every subdomain

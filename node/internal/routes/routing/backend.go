@@ -23,19 +23,13 @@ const (
 
 // Backend is one of the backends that a route lists.
 type Backend struct {
-	// Name identifies the backend within its route, in the API and in logs. It is the ID of the pool's member.
+	// Name identifies the backend in the API and in logs. The default is the URL, with #2, #3 and so on for repeats.
 	Name string
-	URL  string // without a trailing slash
-	// DNS makes each address of the URL's host a backend.
-	DNS bool
-	// Address is set in the copy that the pool makes for each of those addresses.
-	Address netip.Addr
-	// Server is nil unless the backend is a socket, or its route sets a CA or a server name.
-	Server *egress.Server
-	// Regions, if not nil, makes the same route in each of these regions a backend. Only Models and SpillAfter apply to such an entry.
+	// URL is an absolute http or https URL. With the prefix "dns+", each address of its host is a backend.
+	URL string
+	// Regions, if not nil, makes the same route in each of these regions a backend, or in every other with the name "all".
+	// Only Models and SpillAfter apply to such an entry.
 	Regions []string
-	// Region is set in the copy that the pool makes for each of those regions.
-	Region string
 
 	// APIKey, if set, replaces the client's credential. It is sent in APIKeyHeader, or else in the header that the client has used.
 	APIKey       Secret
@@ -47,11 +41,22 @@ type Backend struct {
 	SpillAfter time.Duration
 
 	// MaxConcurrent limits the calls in flight, unless it is 0. With Adaptive, the node finds the limit, up to MaxConcurrent.
+	// Without both, those of the route apply. Without those, the node finds the limit, unless APIKey or SpillAfter is set.
 	MaxConcurrent int
 	Adaptive      bool
 	// RPM and TPM limit the requests and the tokens a minute, for all models together, unless they are 0.
 	RPM, TPM float64
 
+	// The node derives the fields below. Leave them zero in a configuration.
+
+	// DNS makes each address of the URL's host a backend.
+	DNS bool
+	// Address is set in the copy that the pool makes for each of those addresses.
+	Address netip.Addr
+	// Server is nil unless the backend is a socket, or its route sets a CA or a server name.
+	Server *egress.Server
+	// Region is set in the copy that the pool makes for each of those regions.
+	Region string
 	// HealthPath is the route's, if the node checks it at this backend.
 	HealthPath string
 }

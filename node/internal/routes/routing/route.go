@@ -20,31 +20,58 @@ const Prefix = "/via/"
 
 const defaultMaxWait = 5 * time.Minute
 
-// Config is a route as it is configured. node.Route describes the fields.
+// Config is a named route as it is configured. The node sends each request to /via/NAME/PATH on to URL/PATH.
 type Config struct {
-	URL           string
-	MaxWait       time.Duration
-	MaxBodyBytes  int64
-	ResumeFor     time.Duration
-	LocalBatches  bool
-	URLs, Pool    string
-	Backends      []Backend
-	MaxConcurrent int
-	Adaptive      bool
-	IsolateUsers  *bool
-	Users         map[string]UserConfig
-	Listen        string
-	Anonymous     bool
-	PlainHTTP     bool
-	HealthPath    string
-	Sticky        bool
-	Replay        bool
-	LoginCookie   string
-	LoginPath     string
-	LoginField    string
+	URL          string        // absolute http or https URL, which may have a path; or "unix:" and the path of a socket
+	MaxWait      time.Duration // longest wait for a permit; 0 means 5 minutes
+	MaxBodyBytes int64         // largest request body; 0 means 32 MiB, or AQUIFER_MAX_BODY_BYTES if that is larger or below 1 MiB
+	ResumeFor    time.Duration // how long a call outlives a hang-up of its client; 0 cancels it at once
+	LocalBatches bool          // the node serves OpenAI's Files and Batches API itself; see docs/guides/batches.md
 
-	TrustedProxies, UserHeader string
-	CA, ServerName             string
+	// A route has one of URL, URLs, Backends and Pool. See docs/guides/inference.md and pools.md.
+	URLs          string // base URLs of several backends, separated by spaces; they form a pool with the name of the route
+	Pool          string // ID of a pool whose members register themselves
+	MaxConcurrent int    // calls in flight at each of URLs; 0 means that the node finds the limit
+	Adaptive      bool   // find the limit of each of URLs, up to MaxConcurrent
+
+	// Backends is the long form of URLs. See docs/guides/backends.md.
+	Backends []Backend
+
+	// IsolateUsers, on a route whose backends have API keys, limits a user token to running models and to its own objects.
+	// nil does so too, but spares API tokens, other APIs and objects without an owner. See docs/operate/security.md.
+	IsolateUsers *bool
+	// Users holds limits by user ID. The entry "*" applies to each user separately.
+	Users map[string]UserConfig
+
+	// Listen is an address, such as "127.0.0.1:3000", at which every path belongs to the route. See docs/guides/web-service.md.
+	Listen string
+	// TrustedProxies lists the addresses and CIDR ranges, separated by spaces, whose X-Forwarded-For counts at Listen. The default is
+	// loopback, and "none" trusts no address.
+	TrustedProxies string
+	// UserHeader is the header in which a trusted proxy names the user. It needs Anonymous.
+	UserHeader string
+	// Anonymous admits clients without a token at Listen. Such a route cannot have API keys.
+	Anonymous bool
+	// PlainHTTP is api: http, and means that no call of the route is a model call.
+	PlainHTTP bool
+	// HealthPath is a path, such as "/healthz", for which each backend answers a GET cheaply. The node checks it regularly.
+	// See docs/guides/health-checks.md.
+	HealthPath string
+	// Sticky keeps each user with one backend while that is healthy.
+	Sticky bool
+	// Replay resumes the WebSockets and streamed responses at Listen whose clients ask for it. See docs/guides/websockets.md and
+	// streamed-answers.md.
+	Replay bool
+	// LoginCookie is the name of the cookie that tells apart the users of those sessions. It needs Replay. Prefer LoginPath.
+	LoginCookie string
+	// LoginPath is a page of the site, such as "/api/me", that returns the user of a named session as JSON. It needs Replay and LoginField.
+	LoginPath string
+	// LoginField is the field of that page with the user's ID, such as "id" or "user.id".
+	LoginField string
+	// CA holds certificates in PEM, which replace the system's roots for the route's https backends.
+	CA string
+	// ServerName is the name in those backends' certificates, if that is not the host of their URLs.
+	ServerName string
 }
 
 // Route is one named route. Its Config has the defaults applied: URL has no trailing slash, a MaxBodyBytes of 0 means no limit,

@@ -3,11 +3,11 @@ package routing
 // EveryUser is the key in Config.Users whose limits apply to each user separately.
 const EveryUser = "*"
 
-// UserConfig is an entry of Config.Users. A nil field is inherited from the entry for EveryUser.
+// UserConfig is an entry of Config.Users. A nil field is inherited from the entry for EveryUser, and 0 means no limit.
 type UserConfig struct {
-	MaxConcurrent *int
-	TPM           *float64
-	TokensPerDay  *int64
+	MaxConcurrent *int     // calls in flight
+	TPM           *float64 // tokens a minute
+	TokensPerDay  *int64   // tokens in a UTC day
 }
 
 // UserLimits holds the limits of one user on a route. A zero field means no limit.

@@ -74,7 +74,7 @@ func TestNoticesKeepTheScopeOfTheFleetWhileOtherRegionsAreAway(t *testing.T) {
 
 func withRoutesToOneServerEach(c *node.Config) {
 	backends := []node.Backend{{URL: "http://gpu.test"}}
-	c.Routes = map[string]node.Route{"one": {URL: "http://api.test"}, "many": {Backends: &backends}}
+	c.Routes = map[string]node.Route{"one": {URL: "http://api.test"}, "many": {Backends: backends}}
 }
 
 func TestNoticeEndsTheFleetsPauseOfARouteOrABackendEverywhere(t *testing.T) {
