@@ -171,8 +171,7 @@ func (w *socketWiring) hasReplayRoute() bool {
 
 // addTranscriptRoutes registers the routes that list, export and delete transcripts. Without a store, they respond with 404.
 func (w *socketWiring) addTranscriptRoutes(s transcript.Store, onDisk bool, server *websocket.Server) {
-	reader := &transcripts.Reader{Delete: server.DeleteTranscript, Logger: w.deps.Logger}
-	reader.Catalog, _ = s.(transcript.Catalog)
+	reader := &transcripts.Reader{Catalog: s, Delete: server.DeleteTranscript, Logger: w.deps.Logger}
 	if w.peers.cluster != nil && onDisk {
 		reader.Peers, reader.SelfID = w.peers.cluster, w.cfg.Cluster.SelfID
 	}

@@ -3,8 +3,6 @@ package websocket
 import (
 	"context"
 	"crypto/rand"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
@@ -15,21 +13,17 @@ import (
 // restartTimeout leaves time for Delete after an append that a full store keeps retrying.
 const restartTimeout = 3 * time.Second
 
-// DeleteTranscript deletes a transcript from this server's store, which must be a transcript.Deleter, and reports whether there was
-// one. Its cursors get a replay gap. A session with a backend connection continues in a new transcript, after a loss marker.
+// DeleteTranscript deletes a transcript from this server's store, and reports whether there was one.
+// Its cursors get a replay gap. A session with a backend connection continues in a new transcript, after a loss marker.
 func (s *Server) DeleteTranscript(ctx context.Context, key transcript.Key) (found bool, _ error) {
-	store, ok := s.cfg.Store.(transcript.Deleter)
-	if !ok {
-		return false, fmt.Errorf("delete a transcript: %w", errors.ErrUnsupported)
-	}
-	summary, err := store.Stat(ctx, key)
+	summary, err := s.cfg.Store.Stat(ctx, key)
 	if err != nil || summary.Epoch == 0 {
 		return false, err
 	}
 	if s.restartIfLive(ctx, summary) {
 		return true, nil
 	}
-	return true, store.Delete(ctx, key)
+	return true, s.cfg.Store.Delete(ctx, key)
 }
 
 // restartIfLive empties the transcript of a session that has a backend connection, and reports whether it did. Unlike Delete, it

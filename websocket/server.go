@@ -34,7 +34,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
-	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
 // The concurrent calls to the store that each gate always allows. A replay's read may return a megabyte.
@@ -101,10 +100,7 @@ func New(cfg Config) *Server {
 		outageTimeout = failoverTime
 	}
 	cfg = cfg.withDefaults()
-	shardOf := func(string) int { return 0 }
-	if store, ok := cfg.Store.(transcript.Sharded); ok {
-		shardOf = store.ShardOf
-	}
+	shardOf := cfg.Store.ShardOf
 	s := &Server{cfg: cfg, clients: map[*slot]struct{}{}}
 	s.lifetime, s.stop = context.WithCancel(context.Background())
 	s.openings = gate.NewSet(minOpenings, cfg.HandshakeTimeout, shardOf)

@@ -11,7 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
-// Catalog is an optional interface of a Store that lets an operator find and read transcripts. Its methods change nothing.
+// Catalog is the part of a Store that lets an operator find and read transcripts. Its methods change nothing.
 type Catalog interface {
 	// List returns a page of unexpired transcripts and the cursor of the next page. The first cursor and the last are empty.
 	// The work of one call is bounded, so a short or empty page may have a successor. A page has at most limit transcripts,

@@ -11,8 +11,7 @@
 //	settled    answered by the backend, or reported to the client as maybe_executed
 //
 // Beside the entries, a store keeps one opaque string for each transcript, Connections. The proxy derives loss markers from it,
-// and shares a raw backend's connection through it. With a store that ignores Batch.Swap, a crash leaves no marker and each
-// socket has its own connection.
+// and shares a raw backend's connection through it.
 //
 // pebblelog and valkeylog implement the contract, and transcripttest checks an implementation.
 package transcript
@@ -28,6 +27,7 @@ import (
 
 // Store keeps transcripts. It is safe for concurrent use, and its methods return when their context ends.
 type Store interface {
+	Catalog
 	// Open returns the state of a session's transcript. It starts an empty one if there is none.
 	Open(ctx context.Context, session string) (State, error)
 	// Append records a batch atomically and starts a transcript if there is none. After an error the batch is recorded either
@@ -39,19 +39,14 @@ type Store interface {
 	// Watch calls wake, until stop is called, whenever another writer may have appended a batch that Signals, or claimed queued
 	// commands, after Watch was called. Calls may be spurious or merged. wake must not block or call the store.
 	Watch(session, writer string, wake func()) (stop func())
-}
-
-// Renewer is a Store that can keep the transcript of a connected but quiet session.
-type Renewer interface {
 	// TTL returns Retention.TTL.
 	TTL() time.Duration
-	// Renew restarts the TTL of a session's transcript, if there is one.
+	// Renew restarts the TTL of a session's transcript, if there is one. That keeps a connected but quiet session.
 	Renew(ctx context.Context, session string) error
-}
-
-// Sharded is a Store with parts that fail separately. Calls that wait for one part then delay no call to another.
-type Sharded interface {
-	// ShardOf returns the number of the part that has a session's transcript. It must not block.
+	// Delete removes a transcript, if there is one, as its expiry would. It works while the store is full.
+	Delete(ctx context.Context, key Key) error
+	// ShardOf returns the number of the part of the store that has a session's transcript. Parts fail separately, and
+	// calls that wait for one delay no call to another. ShardOf must not block.
 	ShardOf(session string) int
 }
 

@@ -3,8 +3,6 @@ package session
 import (
 	"context"
 	"time"
-
-	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
 // renewalRetry is the longest wait after a renewal has failed.
@@ -12,16 +10,12 @@ const renewalRetry = 10 * time.Second
 
 // startRenewals keeps the transcript from expiring until the session is discarded. The caller holds the monitor.
 func (s *Session) startRenewals(epoch uint64) {
-	store, ok := s.Store.(transcript.Renewer)
-	if !ok {
-		return
-	}
-	interval := store.TTL() / 3
+	interval := s.Store.TTL() / 3
 	age := max(time.Since(time.UnixMilli(int64(epoch))), 0) // an old transcript may be about to expire
 	s.renewal = time.AfterFunc(interval-age, func() {
 		s.mon.Lock()
 		defer s.mon.Unlock()
-		err := s.storeCall(s.Live, func(ctx context.Context) error { return store.Renew(ctx, s.id) })
+		err := s.storeCall(s.Live, func(ctx context.Context) error { return s.Store.Renew(ctx, s.id) })
 		switch {
 		case s.life.Storing.Err() != nil:
 		case err != nil:

@@ -69,7 +69,7 @@ type Session struct {
 	tracker  *tracker
 	holder   *holder
 	unwatch  func()
-	renewal  *time.Timer // nil unless the store is a transcript.Renewer
+	renewal  *time.Timer // nil until the session starts
 
 	openingAt      int64 // the joins.OpeningAt that Join has stored, or 0
 	defaultBackend bool  // see Target.Default

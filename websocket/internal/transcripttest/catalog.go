@@ -9,10 +9,6 @@ import (
 )
 
 func catalog(s *session) {
-	c, ok := s.store.(transcript.Catalog)
-	if !ok {
-		s.Skip("the store is no transcript.Catalog")
-	}
 	// Only Open records the ID, so this transcript is like one of v0.2.0.
 	bounds, key := s.append(command("a"), event("b", "a")).Bounds, transcript.KeyOf(s.id)
 	want := map[transcript.Key]string{key: ""}
@@ -22,29 +18,29 @@ func catalog(s *session) {
 		other.open()
 		want[transcript.KeyOf(other.id)] = other.id
 	}
-	listed := s.listAll(c)
+	listed := s.listAll()
 	for k, id := range want {
 		s.equal("the listed key and ID", []any{listed[k].Key, listed[k].Session}, []any{k, id})
 	}
 	s.equal("the listed bounds", listed[key].Bounds, bounds)
 	s.equal("the time from update to expiry", listed[key].Expires.Sub(listed[key].Updated), time.Hour)
-	page, err := c.ReadKey(s.ctx, key, bounds.At(1), 10)
+	page, err := s.store.ReadKey(s.ctx, key, bounds.At(1), 10)
 	s.equal("the page of a key", []any{page.Bounds, len(page.Entries), err}, []any{bounds, 1, nil})
 
 	s.open()
-	summary, err := c.Stat(s.ctx, key)
+	summary, err := s.store.Stat(s.ctx, key)
 	s.equal("the summary after Open", []any{summary.Session, summary.Bounds, err}, []any{s.id, bounds, nil})
-	summary, err = c.Stat(s.ctx, transcript.KeyOf(s.id+" unknown"))
+	summary, err = s.store.Stat(s.ctx, transcript.KeyOf(s.id+" unknown"))
 	s.equal("the summary of an unknown session", []any{summary.Bounds, err}, []any{transcript.Bounds{}, nil})
-	_, _, err = c.List(s.ctx, "nonsense", 1)
+	_, _, err = s.store.List(s.ctx, "nonsense", 1)
 	s.equal("an invalid cursor is ErrListCursor", errors.Is(err, transcript.ErrListCursor), true)
 }
 
-func (s *session) listAll(c transcript.Catalog) map[transcript.Key]transcript.Summary {
+func (s *session) listAll() map[transcript.Key]transcript.Summary {
 	const limit = 8
 	listed := map[transcript.Key]transcript.Summary{}
 	for cursor := ""; ; {
-		page, next, err := c.List(s.ctx, cursor, limit)
+		page, next, err := s.store.List(s.ctx, cursor, limit)
 		if err != nil || len(page) > 2*limit {
 			s.Fatalf("List returned %d transcripts for a limit of %d, and the error %v", len(page), limit, err)
 		}
@@ -58,18 +54,14 @@ func (s *session) listAll(c transcript.Catalog) map[transcript.Key]transcript.Su
 }
 
 func deletion(s *session) {
-	d, ok := s.store.(transcript.Deleter)
-	if !ok {
-		s.Skip("the store is no transcript.Deleter")
-	}
 	other, key := *s, transcript.KeyOf(s.id)
 	other.id += " other"
 	other.append(command("a"))
 	s.append(command("a"), event("b", ""))
 	for range 2 {
-		s.equal("the error of Delete", d.Delete(s.ctx, key), nil)
+		s.equal("the error of Delete", s.store.Delete(s.ctx, key), nil)
 	}
-	s.equal("the listed bounds", s.listAll(d)[key].Bounds, transcript.Bounds{})
+	s.equal("the listed bounds", s.listAll()[key].Bounds, transcript.Bounds{})
 	s.equal("the outcomes of a deleted command", s.append(command("a")).Outcomes, []transcript.Outcome{{Seq: 1}})
 	s.equal("another session's queued commands", other.open().Queued, 1)
 }

@@ -166,9 +166,7 @@ func expiry(s *session) {
 	for s.read(old.At(0), 1).Epoch != 0 { // fails at the context's deadline
 		<-tick.C
 	}
-	if c, ok := s.store.(transcript.Catalog); ok {
-		s.equal("the expired transcript in the list", s.listAll(c)[transcript.KeyOf(s.id)], transcript.Summary{})
-	}
+	s.equal("the expired transcript in the list", s.listAll()[transcript.KeyOf(s.id)], transcript.Summary{})
 	state := s.open()
 	if state.Epoch <= old.Epoch {
 		s.Fatalf("the epoch went from %d to %d", old.Epoch, state.Epoch)

@@ -7,7 +7,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
 
-// Delete implements transcript.Deleter.
+// Delete implements transcript.Store.
 func (s *Store) Delete(ctx context.Context, key transcript.Key) error {
 	_, err := callKey(ctx, s, sessionKey(key), func(t *txn, key sessionKey) (struct{}, error) { return struct{}{}, t.expireNow(key) })
 	return err

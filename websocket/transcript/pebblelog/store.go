@@ -41,7 +41,7 @@ var (
 	errFull    = errors.New("the disk is over its limit")
 )
 
-// Store is a transcript.Store and a transcript.Catalog. Its methods block until Run is running.
+// Store is a transcript.Store. Its methods block until Run is running.
 type Store struct {
 	cfg     Config
 	ops     chan *operation
@@ -143,10 +143,13 @@ func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) 
 	})
 }
 
-// TTL implements transcript.Renewer.
+// ShardOf implements transcript.Store. The store has one part.
+func (*Store) ShardOf(string) int { return 0 }
+
+// TTL implements transcript.Store.
 func (s *Store) TTL() time.Duration { return s.cfg.Retention.TTL }
 
-// Renew implements transcript.Renewer.
+// Renew implements transcript.Store.
 func (s *Store) Renew(ctx context.Context, session string) error {
 	_, err := call(ctx, s, session, func(t *txn, key sessionKey) (struct{}, error) { return struct{}{}, t.renew(key) })
 	return err

@@ -78,7 +78,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Store is a transcript.Store and a transcript.Catalog. Watch signals nothing unless Run is running.
+// Store is a transcript.Store. Watch signals nothing unless Run is running.
 type Store struct {
 	cfg                                    Config
 	ring                                   keyring.Ring
@@ -192,7 +192,7 @@ func (s *Store) Open(ctx context.Context, session string) (transcript.State, err
 	return decodeState(reply, c)
 }
 
-// ShardOf implements transcript.Sharded.
+// ShardOf implements transcript.Store.
 func (s *Store) ShardOf(session string) int {
 	if !s.cfg.Link.Sharded() {
 		return 0
@@ -200,10 +200,10 @@ func (s *Store) ShardOf(session string) int {
 	return s.cfg.Link.ShardOf(s.cfg.Prefix + transcript.KeyOf(session).String())
 }
 
-// TTL implements transcript.Renewer.
+// TTL implements transcript.Store.
 func (s *Store) TTL() time.Duration { return s.cfg.Retention.TTL }
 
-// Renew implements transcript.Renewer.
+// Renew implements transcript.Store.
 func (s *Store) Renew(ctx context.Context, session string) error {
 	args := []string{decimal(s.TTL().Milliseconds())}
 	_, _, err := s.do(ctx, call{s.renew, s.keysOf(transcript.KeyOf(session)), args, openAttempts})
