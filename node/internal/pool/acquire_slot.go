@@ -61,12 +61,7 @@ func choiceOf(call *placement.Call) worker.Choice {
 	return worker.Choice{Pool: call.Pool, Avoid: call.Avoid, Suspect: call.Suspect, Affinity: call.Affinity, Call: call}
 }
 
-// Acquire implements worker.Pools.
-func (r *Registry) Acquire(ctx context.Context, id, avoid string) (worker.Member, bool) {
-	return r.Pick(ctx, worker.Choice{Pool: id, Avoid: avoid})
-}
-
-// Pick implements worker.Balancer.
+// Pick implements worker.Pools.
 func (r *Registry) Pick(ctx context.Context, want worker.Choice) (worker.Member, bool) {
 	l, _ := want.Call.TakeReservation().(*lease)
 	if l == nil {
@@ -145,6 +140,3 @@ func (r *Registry) awaitSend(ctx context.Context, l *lease) (to worker.Member, o
 	}
 	return to, ok
 }
-
-// Release implements worker.Balancer.
-func (r *Registry) Release(to worker.Member) { to.Lease.(*lease).Cancel() }

@@ -85,7 +85,7 @@ func (s *slots) observe(f feedback, now time.Time) {
 	}
 }
 
-// HasRoom implements placement.PlainLimits. A call to a pool that is down need not wait for a slot, so that it fails or is held.
+// HasRoom implements placement.Pools. A call to a pool that is down need not wait for a slot, so that it fails or is held.
 func (r *Registry) HasRoom(call *placement.Call) bool {
 	share := r.cfg.Share(call.Pool)
 	r.mu.Lock()
@@ -111,7 +111,7 @@ func (r *Registry) HasRoom(call *placement.Call) bool {
 	return !anyUp || len(first) < len(e.members) && len(e.options(choiceOf(call), false, &c).ready) > 0
 }
 
-// Binding implements placement.PlainLimits.
+// Binding implements placement.Pools.
 func (r *Registry) Binding(call *placement.Call) uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -47,7 +47,7 @@ func (r *Registry) dueLoadReports(id string, m *member, now time.Time) func(cont
 	}
 }
 
-// ReportLoad implements placement.LoadReporter. As for a member, an HTTPS URL is a provider unless its model list shows a server.
+// ReportLoad implements placement.Pools. As for a member, an HTTPS URL is a provider unless its model list shows a server.
 func (r *Registry) ReportLoad(ctx context.Context, url string, headers []job.Header, report placement.LoadReport) {
 	c := &check{address: url, call: newSampleCall("", headers)}
 	if !strings.HasPrefix(url, "http://") && !askServer(ctx, r, c, listsServer) {

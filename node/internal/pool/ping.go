@@ -18,7 +18,7 @@ import (
 // lagTick is the period of the timer whose delays show that the node lacks CPU time.
 const lagTick = 5 * time.Millisecond
 
-// Ping implements placement.PlainLimits.
+// Ping implements placement.Pools.
 func (r *Registry) Ping(ctx context.Context, target string, first congestion.Ping, limit placement.LockedLimit) {
 	base, _ := r.healthRequest(target)
 	p := pinger{registry: r, check: &check{target: target, address: base}}

@@ -57,7 +57,7 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-// Registry holds this node's pools in memory. It implements api.Pools, worker.Balancer, placement.Pools and targets.Pools, and is
+// Registry holds this node's pools in memory. It implements api.Pools, worker.Pools, placement.Pools and targets.Pools, and is
 // safe for concurrent use.
 type Registry struct {
 	cfg       Config

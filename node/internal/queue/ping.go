@@ -4,15 +4,13 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
-	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 )
 
 // startPings sends the pings of the target's adaptive limit for as long as one is due. A pool does the same for its members. The caller
 // holds the target's lock.
 func (t *target) startPings(r *run) {
 	limit := t.pace.Budget().PlainLimit()
-	pools, ok := t.q.cfg.Pools.(placement.PlainLimits)
-	if limit == nil || !ok {
+	if limit == nil || t.q.cfg.Pools == nil {
 		return
 	}
 	first, due := limit.NextPing(time.Now())
@@ -20,7 +18,7 @@ func (t *target) startPings(r *run) {
 		return
 	}
 	t.q.working.Go(func() {
-		pools.Ping(r.reads, t.name, first, func(use func(*congestion.Plain, time.Time)) {
+		t.q.cfg.Pools.Ping(r.reads, t.name, first, func(use func(*congestion.Plain, time.Time)) {
 			t.mu.Lock()
 			defer t.mu.Unlock()
 			now := time.Now()

@@ -14,7 +14,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/fairtree"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
-	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -119,8 +118,8 @@ func (t *target) inTree() int {
 
 func (t *target) enterTree(p *Place) {
 	p.state, p.plain.Kind = ordering, t.plain.kinds.Of(&p.plain.atLimit.URL)
-	if pools, ok := t.q.cfg.Pools.(placement.PlainLimits); ok && p.placement() != nil {
-		p.plain.Backend = pools.Binding(p.placement())
+	if call := p.placement(); call != nil {
+		p.plain.Backend = t.q.cfg.Pools.Binding(call)
 	}
 	p.tenantQueue.inTree++
 	t.plain.tree.Add(&p.plain.Call, time.Now())
@@ -204,9 +203,9 @@ func (t *target) backendHasRoom(p *Place, now time.Time) bool {
 	if free := budget.FreeSlots(); free <= 0 || kept.IsNext(free, free+budget.InFlight()) {
 		return false
 	}
-	if pools, ok := t.q.cfg.Pools.(placement.PlainLimits); ok && p.placement() != nil {
-		p.placement().Kept = kept
-		return pools.HasRoom(p.placement())
+	if call := p.placement(); call != nil {
+		call.Kept = kept
+		return t.q.cfg.Pools.HasRoom(call)
 	}
 	limit := budget.PlainLimit()
 	return limit == nil || limit.Ineligible() && !t.settings.Adaptive || limit.Admits(&c.atLimit, now)

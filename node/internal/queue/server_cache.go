@@ -57,8 +57,8 @@ func (t *target) useCache(r *run, p *Place) *cacheUse {
 	return u
 }
 
-// Sending implements placement.CredentialObserver.
-func (u *cacheUse) Sending(headers []job.Header) {
+// askServer starts the reads of the server's cache and load that are due.
+func (u *cacheUse) askServer(headers []job.Header) {
 	if !u.asksForCache && !u.asksForLoad {
 		return
 	}
@@ -74,15 +74,14 @@ func (u *cacheUse) Sending(headers []job.Header) {
 
 // readLoad passes the server's load to its adaptive limit, for as long as the limit needs it.
 func (t *target) readLoad(ctx context.Context, headers []job.Header) {
-	reporter, ok := t.q.cfg.Pools.(placement.LoadReporter)
 	t.mu.Lock()
 	limit := t.pace.Budget().ServerLimit()
-	ok = ok && limit != nil && limit.StartReports(time.Now())
+	ok := t.q.cfg.Pools != nil && limit != nil && limit.StartReports(time.Now())
 	t.mu.Unlock()
 	if !ok {
 		return
 	}
-	reporter.ReportLoad(ctx, t.name, headers, func(load modelapi.Load) time.Duration {
+	t.q.cfg.Pools.ReportLoad(ctx, t.name, headers, func(load modelapi.Load) time.Duration {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		now := time.Now()
@@ -122,11 +121,13 @@ func (u *cacheUse) end(now time.Time) {
 	}
 }
 
-// CacheObserver returns the observer of an attempt at a single server, or nil if the queue does not follow the attempt's prompt.
-func (t *Turn) CacheObserver() placement.CacheObserver {
+// ObserveCache returns the observer of the permit's request, or nil unless the target follows its prompt. The queue uses
+// the client's API key in headers to ask the server about its cache, because a stored call lacks it.
+func (t *Turn) ObserveCache(headers []job.Header) placement.CacheObserver {
 	if t.cacheUse == nil {
 		return nil
 	}
+	t.cacheUse.askServer(headers)
 	return t.cacheUse
 }
 

@@ -85,6 +85,7 @@ func (s *Service) newWaiter(route *routing.Route, client Client, q *job.Request)
 	}
 	if !q.Web {
 		w.relay = s.cfg.Clients.NewWaiter(w)
+		w.relay.Pauses = w
 		w.relay.WebSocket, w.relay.MayStand, w.relay.Resumable = client.WebSocket, client.Transfer.MayStand, w.resumable()
 	}
 	if w.resumable() {

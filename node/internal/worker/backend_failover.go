@@ -26,9 +26,8 @@ func (w *Worker) sendWithFailover(run *jobRun) pace.Signal {
 	broke := false
 	for call := run.call; ; run.call = call {
 		feedback, movesOn := w.sendToMember(run)
-		lease, _ := run.member.Lease.(exchange)
+		lease := run.member.Lease
 		switch {
-		case lease == nil:
 		case lease.Refused():
 			refusal = &memberRefusal{run.member, run.outcome, run.signal}
 			run.outcome.Throttled, run.outcome.NoRetry = true, false // it is retried like a throttled call if it cannot move at once
@@ -38,7 +37,7 @@ func (w *Worker) sendWithFailover(run *jobRun) pace.Signal {
 			run.member, run.outcome, run.signal = refusal.member, refusal.outcome, refusal.signal
 		}
 		if run.mayResend() {
-			broke, movesOn = true, lease == nil || !lease.Stays()
+			broke, movesOn = true, !lease.Stays()
 		}
 		if broke && run.outcome.Class != "" { // an earlier member may have executed it
 			run.outcome.MaybeExecuted = true
@@ -109,11 +108,9 @@ func (w *Worker) sendToMember(run *jobRun) (feedback pace.Signal, movesOn bool) 
 		c.URL = job.JoinURL(run.member.Address, modelapi.PathUnder(run.member.Address, c.URL))
 	}
 	c.Address, c.Server = run.member.IP, run.member.Server
-	lease, _ := run.member.Lease.(exchange)
-	routed := lease != nil && run.placement != nil
-	if lease != nil {
-		lease.MarkForwarded(c)
-	}
+	lease := run.member.Lease
+	routed := run.placement != nil
+	lease.MarkForwarded(c)
 	if routed {
 		lease.Prepare(c)
 	}

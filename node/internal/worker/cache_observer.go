@@ -9,24 +9,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 )
 
-// cacheObserver returns the observer of the run's current request, or nil if nothing follows its prompt.
-func (r *jobRun) cacheObserver() placement.CacheObserver {
-	if r.member == nil {
-		return r.turn.CacheObserver()
-	}
-	if lease, ok := r.member.Lease.(exchange); ok {
-		return lease.CacheObserver()
-	}
-	return nil
-}
-
-// observeCache is cacheObserver for a request that is about to be sent. It shows the headers to an observer that needs them.
+// observeCache returns the observer of the request that is about to be sent, or nil if nothing follows its prompt.
 func (r *jobRun) observeCache() placement.CacheObserver {
-	cache := r.cacheObserver()
-	if o, ok := cache.(placement.CredentialObserver); ok {
-		o.Sending(r.call.Headers)
+	if r.member == nil {
+		return r.turn.ObserveCache(r.call.Headers)
 	}
-	return cache
+	return r.member.Lease.CacheObserver()
 }
 
 // cacheResult describes a request that has ended. body may be nil.

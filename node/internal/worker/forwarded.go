@@ -22,7 +22,7 @@ func (w *Worker) addressBackend(ctx context.Context, c *dispatch.Call, q *job.Re
 	client, headers, atPort := forwarded.Cut(c.Headers)
 	c.Headers = headers
 	secure := !strings.HasPrefix(c.URL, "http://")
-	if !atPort || secure && !w.isPrivate(ctx, c.URL) {
+	if !atPort || secure && !w.Pools.IsPrivate(ctx, c.URL) {
 		return
 	}
 	c.Extra = slices.Concat(c.Extra, client.Headers(headers))
@@ -31,26 +31,11 @@ func (w *Worker) addressBackend(ctx context.Context, c *dispatch.Call, q *job.Re
 	}
 }
 
-// siteObserver is a Pools whose health requests can use the host and the scheme of a site's own requests.
-type siteObserver interface {
-	NoteServed(target, host, scheme string)
-}
-
 // noteServed follows a request that addressBackend has given its client's host.
 func (w *Worker) noteServed(run *jobRun) {
 	c, status := &run.call, run.outcome.Status
 	served := status >= http.StatusOK && status < http.StatusBadRequest
-	if sites, ok := w.Pools.(siteObserver); ok && served && c.Host != "" {
-		sites.NoteServed(run.turn.Entry.Lane.Target, c.Host, forwarded.SchemeIn(c.Extra))
+	if served && c.Host != "" {
+		w.Pools.NoteServed(run.turn.Entry.Lane.Target, c.Host, forwarded.SchemeIn(c.Extra))
 	}
-}
-
-// hostLocator is a Pools that knows whether the host of a backend's URL has only private addresses.
-type hostLocator interface {
-	IsPrivate(ctx context.Context, url string) bool
-}
-
-func (w *Worker) isPrivate(ctx context.Context, url string) bool {
-	hosts, ok := w.Pools.(hostLocator)
-	return ok && hosts.IsPrivate(ctx, url)
 }

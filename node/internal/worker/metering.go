@@ -47,7 +47,7 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 				seen.body.OnFirstToken = cache.FirstToken
 			}
 			if watch != nil {
-				seen.body.OnOutput = watch.watcher.Output
+				seen.body.OnOutput = watch.lease.Output
 			}
 		}
 	}

@@ -10,25 +10,20 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 )
 
-// Pools selects the member that receives an attempt of a pool job.
+// Pools selects the member that receives an attempt of a pool job, and follows the backends of sites.
 type Pools interface {
-	// Acquire picks a member, if possible one other than avoid, and waits briefly until that member's rate allows a request.
-	// It returns false if no member can take the request or if ctx ends.
-	Acquire(ctx context.Context, pool, avoid string) (Member, bool)
+	// Pick leases a member, and waits briefly until that member's rate allows a request. The member holds a slot until
+	// Report or Lease.Cancel. Pick returns false if no member can take the request or if ctx ends.
+	Pick(ctx context.Context, c Choice) (Member, bool)
 	// Report records the outcome of an attempt at a member. It returns the part of sig that applies to the whole pool.
 	Report(m Member, out dispatch.Outcome, sig pace.Signal) pace.Signal
+	// NoteServed records the host and the scheme of a request that a site has served, for its health requests.
+	NoteServed(target, host, scheme string)
+	// IsPrivate reports whether the host of a backend's URL has only private addresses.
+	IsPrivate(ctx context.Context, url string) bool
 }
 
-// Balancer is a Pools whose members have concurrency limits. Each member that it returns holds a slot until Report or Release.
-type Balancer interface {
-	Pools
-	// Pick leases a member as Acquire does, and also considers the session, the call and the members already tried.
-	Pick(ctx context.Context, c Choice) (Member, bool)
-	// Release frees the slot of a member for which there is nothing to report.
-	Release(m Member)
-}
-
-// Choice is what a Balancer knows about a request.
+// Choice is what Pools.Pick knows about a request.
 type Choice struct {
 	Pool  string
 	Avoid string // the member of the previous attempt, which is picked only if no other has room
@@ -47,12 +42,14 @@ type Member struct {
 	Address  string         // the URL of the request, or its base URL if the job has a path
 	IP       netip.Addr     // if valid, where to connect in place of a lookup of the URL's host
 	Server   *egress.Server // may be nil
-	Lease    any            // the Balancer's record of the slot
+	Lease    Lease
 }
 
-// exchange is the Member.Lease of a route's call.
-type exchange interface {
-	// Prepare adapts the request to the member, and has the member observe the response.
+// Lease is the slot of a member that one request holds.
+type Lease interface {
+	// Cancel frees the slot if there is nothing to report.
+	Cancel()
+	// Prepare adapts a route's call to the member, and has the member observe the response.
 	Prepare(c *dispatch.Call)
 	// MarkForwarded keeps a request to a registered member from passing for a loopback client's at a node's own route.
 	MarkForwarded(c *dispatch.Call)
@@ -67,6 +64,12 @@ type exchange interface {
 	CacheObserver() placement.CacheObserver
 	// RetryAfter returns, after Pools.Report, the part of the member's Retry-After that applies to the call's retry.
 	RetryAfter(stated pace.RetryAfter) pace.RetryAfter
+	// Watched reports whether the request is watched for a stall, and whether it may then move. safe marks a GET or HEAD.
+	Watched(safe bool) (watched, mayMove bool)
+	// Watch starts that watch. The pool calls move, unless it is nil, if the member stalls.
+	Watch(c *dispatch.Call, move func())
+	// Output reports that a watched response has had more output.
+	Output(streamed bool)
 }
 
 // acquireMember picks the member for a pool job's next request, and reports whether there is one.
@@ -76,23 +79,19 @@ func (w *Worker) acquireMember(ctx context.Context, run *jobRun, tried []string)
 	if call := run.Job.Request.Call; call != nil {
 		c.Affinity = call.Affinity
 	}
-	var m Member
-	if b, ok := w.Pools.(Balancer); ok {
-		m, run.leased = b.Pick(ctx, c)
-	} else {
-		m, run.leased = w.Pools.Acquire(ctx, c.Pool, c.Avoid)
-	}
-	if run.leased {
+	m, ok := w.Pools.Pick(ctx, c)
+	run.leased = ok
+	if ok {
 		run.member = &m
 	}
-	return run.leased
+	return ok
 }
 
 // releaseMember frees the member's slot if no request was reported.
 func (w *Worker) releaseMember(run *jobRun) {
-	if b, ok := w.Pools.(Balancer); ok && run.leased {
+	if run.leased {
 		run.leased = false
-		b.Release(*run.member)
+		run.member.Lease.Cancel()
 	}
 }
 

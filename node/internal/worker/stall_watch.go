@@ -14,19 +14,12 @@ import (
 
 var errStalled = errors.New("the backend has stalled before any output")
 
-// stallWatcher is a Member.Lease that can notice a stalled member.
-type stallWatcher interface {
-	Watched(safe bool) (watched, mayMove bool)
-	Watch(c *dispatch.Call, move func())
-	Output(streamed bool)
-}
-
 // stallWatch lets the pool end one request whose member has stalled, unless a client has got a part of the response.
 type stallWatch struct {
-	watcher stallWatcher
-	sink    *sink.Attempt // nil if no client waits
-	sends   *sends.Count
-	cancel  context.CancelFunc
+	lease  Lease
+	sink   *sink.Attempt // nil if no client waits
+	sends  *sends.Count
+	cancel context.CancelFunc
 
 	mu           sync.Mutex
 	moved, ended bool
@@ -37,22 +30,18 @@ func (r *jobRun) watchForStall(ctx context.Context) (context.Context, *stallWatc
 	if r.member == nil {
 		return ctx, nil
 	}
-	watcher, _ := r.member.Lease.(stallWatcher)
-	if watcher == nil {
-		return ctx, nil
-	}
-	watched, mayMove := watcher.Watched(r.isSafe())
+	watched, mayMove := r.member.Lease.Watched(r.isSafe())
 	if !watched {
 		return ctx, nil
 	}
-	w := &stallWatch{watcher: watcher, sink: r.sink, sends: r.sends()}
+	w := &stallWatch{lease: r.member.Lease, sink: r.sink, sends: r.sends()}
 	ctx, w.cancel = context.WithCancel(ctx)
 	var move func()
 	if mayMove {
 		move = w.move
 	}
 	r.sink.HoldUntilOutput(mayMove)
-	watcher.Watch(&r.call, move)
+	r.member.Lease.Watch(&r.call, move)
 	return ctx, w
 }
 

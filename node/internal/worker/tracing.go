@@ -13,6 +13,8 @@ type Tracer interface {
 	AttemptHeaders(s job.Snapshot) []job.Header
 	// AttemptEnded reports an attempt that began at start and has just ended. s is the job before the attempt's outcome.
 	AttemptEnded(s job.Snapshot, a job.Attempt, start time.Time)
+	// ModelAttemptEnded is AttemptEnded for a route's call to a model. url is where the request went.
+	ModelAttemptEnded(s job.Snapshot, a job.Attempt, start time.Time, url string, r calls.Request)
 	// JobEnded reports a job whose end is recorded. attempted reports whether an attempt ended the job.
 	JobEnded(s job.Snapshot, attempted bool)
 }
@@ -20,14 +22,9 @@ type Tracer interface {
 // traces reports whether the job's spans are recorded.
 func (e *Ending) traces(j *job.Job) bool { return j.Trace != nil && e.Tracer != nil }
 
-// modelTracer is a Tracer that also describes the model and the tokens of a route's call. url is where the request went.
-type modelTracer interface {
-	ModelAttemptEnded(s job.Snapshot, a job.Attempt, start time.Time, url string, r calls.Request)
-}
-
 func (w *Worker) traceAttempt(run *jobRun, a job.Attempt) {
-	if t, ok := w.Ending.Tracer.(modelTracer); ok && run.call.Inference && run.usesTokens() {
-		t.ModelAttemptEnded(run.Snapshot, a, run.outcome.StartedAt, run.call.URL, run.request)
+	if run.call.Inference && run.usesTokens() {
+		w.Ending.Tracer.ModelAttemptEnded(run.Snapshot, a, run.outcome.StartedAt, run.call.URL, run.request)
 		return
 	}
 	w.Ending.Tracer.AttemptEnded(run.Snapshot, a, run.outcome.StartedAt)

@@ -65,7 +65,7 @@ type Config struct {
 	}
 	// SendLimit keeps the attempts within the node's file descriptors. It may be nil.
 	SendLimit *sendlimit.Limiter
-	// Pools is required if a job has a pool.
+	// Pools is required if a job has a pool, or has arrived at a route's port.
 	Pools Pools
 	// Timeout returns the attempt timeout for a host, which applies to jobs that set none. 0 means no timeout.
 	Timeout func(host string) time.Duration

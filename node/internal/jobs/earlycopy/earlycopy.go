@@ -2,12 +2,7 @@
 // and write the copy. Two concurrent commands would not do, because a duplicate's copy would run after a crash.
 package earlycopy
 
-import (
-	"context"
-	"time"
-
-	"github.com/aquifer-fleet/aquifer/node/job"
-)
+import "time"
 
 // Claim is a write to a free key of the shared idempotency store. The zero value claims nothing.
 type Claim struct {
@@ -17,18 +12,6 @@ type Claim struct {
 	Marker string
 	// Granted is called after the write.
 	Granted func()
-}
-
-// Claimer is the shared idempotency store.
-type Claimer interface {
-	// ClaimFor returns a job's claim, or false if the store must make the claim itself.
-	ClaimFor(j *job.Job) (Claim, bool)
-}
-
-// Copier is the node's replication.
-type Copier interface {
-	// CopyEarly writes a claim and a job's copy, or neither. Unless it returns nil, the caller must insert the job or call Discard.
-	CopyEarly(ctx context.Context, s *job.Snapshot, claim Claim) *Copy
 }
 
 // Copy is a copy that was sent to Valkey.

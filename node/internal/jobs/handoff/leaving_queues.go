@@ -14,8 +14,8 @@ type tenantQueue struct {
 
 // tenantQueueOf returns zero for work that waits in the retry schedule.
 func (l *Lines) tenantQueueOf(h store.Handed) tenantQueue {
-	if q, ok := l.queueFor(h).(*queue.Queue); ok && h.DueAt() == 0 {
-		return tenantQueue{q, h.Place().Lane}
+	if h.DueAt() == 0 {
+		return tenantQueue{l.queueFor(h), h.Place().Lane}
 	}
 	return tenantQueue{}
 }

@@ -23,10 +23,6 @@ type mover interface {
 	TryLock(id job.ID) bool
 	Unlock(id job.ID)
 	Get(ctx context.Context, id job.ID) (job.Snapshot, error)
-}
-
-// returner is an optional interface of a mover.
-type returner interface {
 	// Returns reports whether the work goes back to its owners. They treat it like that of a Drain, and skip TakerConfig.Moved.
 	Returns() bool
 }
@@ -35,7 +31,7 @@ type returner interface {
 // order. The caller must run Resume if the report has jobs in doubt. Move returns an error only if the store cannot be read.
 func (g *Giver) Move(ctx context.Context, m mover) (r Report, _ error) {
 	defer g.lock()()
-	if back, ok := m.(returner); !ok || !back.Returns() {
+	if !m.Returns() {
 		ctx = context.WithValue(ctx, moveKey{}, true)
 	}
 	p := newPass(g, new(peerSet))

@@ -9,20 +9,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// Line is a queue that accepts handed-off jobs. *queue.Queue implements it.
-type Line interface {
-	// Reserve counts a job that is about to be stored in a tenant queue.
-	Reserve(lane job.Lane, id job.ID) *queue.Place
-	// RestoreWaiting counts a job that is about to be stored as scheduled for a retry.
-	RestoreWaiting(lane job.Lane, id job.ID)
-	// Gone undoes RestoreWaiting for a job that was not stored.
-	Gone(lane job.Lane, id job.ID)
-}
-
 // Lines holds the node's queues for jobs and for webhook deliveries.
 type Lines struct {
-	Calls      Line
-	Deliveries Line
+	Calls      *queue.Queue
+	Deliveries *queue.Queue
 	// Delayed counts the delayed jobs, which are in neither queue. If it is nil, they count as retries.
 	Delayed *atomic.Int64
 	// Wake notifies the scheduler of a new due time.
@@ -50,8 +40,7 @@ func (l *Lines) Release(h store.Handed) {
 
 // withdraw keeps a queue from starting a job. It returns false if the job holds a permit.
 func (l *Lines) withdraw(h store.Handed) bool {
-	q, ok := l.queueFor(h).(interface{ Withdraw(job.Entry) bool })
-	return h.DueAt() != 0 || ok && q.Withdraw(h.Place())
+	return h.DueAt() != 0 || l.queueFor(h).Withdraw(h.Place())
 }
 
 // reservation is a job that its queue has counted before the store write. The job is pushed to the queue only after that write.
@@ -61,7 +50,7 @@ type reservation struct {
 	place  *queue.Place // nil for a job that is scheduled for a retry
 }
 
-func (l *Lines) queueFor(h store.Handed) Line {
+func (l *Lines) queueFor(h store.Handed) *queue.Queue {
 	if h.Line() == job.Deliveries {
 		return l.Deliveries
 	}

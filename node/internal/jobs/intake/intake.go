@@ -237,7 +237,7 @@ func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 		found, done, err := in.FindOnPeers(ctx, s.Request)
 		defer done()
 		switch {
-		case errors.Is(err, ErrKeyUnknown) && (in.canAskValkey(s) || s.Request.Ordered()):
+		case errors.Is(err, ErrKeyUnknown) && (in.canAskValkey() || s.Request.Ordered()):
 			s.peerSilent = err
 		case err != nil:
 			return Receipt{}, err

@@ -21,7 +21,7 @@ func (in *Intake) acceptOrdered(ctx context.Context, s Submission, j *job.Job) (
 	defer func() { done(stored) }()
 	if j.OrderHeld {
 		s.peerSilent = nil // the node looks up the idempotency key again before the job starts
-	} else if s.peerSilent != nil && !in.canAskValkey(s) {
+	} else if s.peerSilent != nil && !in.canAskValkey() {
 		return Receipt{}, false, s.peerSilent
 	}
 	if parked {

@@ -14,10 +14,9 @@ func (in *Intake) prepareInsert(ctx context.Context, s Submission, held *job.Sna
 	j, ticket := held.Job, bulk.TicketOf(ctx)
 	ticket.Leave(bulk.Admit)
 	var early *earlycopy.Copy
-	copier, copies := in.Copies.(earlycopy.Copier)
-	if claimer, ok := in.Region.(earlycopy.Claimer); ok && copies && in.claims(j) {
-		if claim, ok := claimer.ClaimFor(j); ok {
-			early = copier.CopyEarly(ctx, held, claim)
+	if in.Copies != nil && in.claims(j) {
+		if claim, ok := in.Region.ClaimFor(j); ok {
+			early = in.Copies.CopyEarly(ctx, held, claim)
 		}
 	}
 	if early == nil || !early.Claimed {
@@ -26,8 +25,8 @@ func (in *Intake) prepareInsert(ctx context.Context, s Submission, held *job.Sna
 			return found, err
 		}
 	}
-	if early == nil && copies && ticket != nil {
-		early = copier.CopyEarly(ctx, held, earlycopy.Claim{})
+	if early == nil && in.Copies != nil && ticket != nil {
+		early = in.Copies.CopyEarly(ctx, held, earlycopy.Claim{})
 	}
 	if early == nil || !early.Duplicate { // duplicates read their originals together
 		if err := ticket.Enter(bulk.Store); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/earlycopy"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -17,6 +18,8 @@ type Region interface {
 	// Claim claims the key of a job that is about to be stored. It returns nil on success, or the job that already has the key.
 	// Errors are faults. After a successful claim, or an error that wraps ErrKeyUnknown, the caller must call Stored or Abandon.
 	Claim(ctx context.Context, j *job.Job) (*Remote, error)
+	// ClaimFor returns the claim that Copies.CopyEarly can make for a job, or false if Claim must make it.
+	ClaimFor(j *job.Job) (earlycopy.Claim, bool)
 	// Stored confirms the claim after the job was stored. It does not block.
 	Stored(j *job.Job)
 	// Abandon releases the claim of a job that was not stored.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/earlycopy"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -37,6 +38,8 @@ func (r *fakeSharedStore) Claim(ctx context.Context, j *job.Job) (*intake.Remote
 	}
 	return r.claimed, r.fails
 }
+
+func (*fakeSharedStore) ClaimFor(*job.Job) (earlycopy.Claim, bool) { return earlycopy.Claim{}, false }
 
 func (r *fakeSharedStore) Stored(j *job.Job) { r.told = append(r.told, "stored "+j.Request.KeyName) }
 

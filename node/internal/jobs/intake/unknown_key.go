@@ -13,16 +13,8 @@ import (
 // idempotency key. The Intake then relies on its other sources, and returns the fault if none of them can decide.
 var ErrKeyUnknown = errors.New("intake: another node may have the key")
 
-// copyDemander is a Copies whose store can demand a copy at any durability. Others do so only at Replicated, which does not include Sync.
-type copyDemander interface {
-	DemandCopy(context.Context) context.Context
-}
-
 // canAskValkey reports whether accepting a job checks its key against those of all nodes.
-func (in *Intake) canAskValkey(s Submission) bool {
-	_, anyDurability := in.Copies.(copyDemander)
-	return in.Region != nil || anyDurability || in.Copies != nil && s.Durability != store.Sync
-}
+func (in *Intake) canAskValkey() bool { return in.Region != nil || in.Copies != nil }
 
 // insertUnique is insert for a submission. If only the copies can show that its key is free, it demands a copy, because the
 // store then accepts no job without Valkey's reply.
@@ -31,11 +23,7 @@ func (in *Intake) insertUnique(ctx context.Context, held *job.Snapshot, s Submis
 	if !onlyCopiesCheckKey || s.Durability == store.Replicated {
 		return in.insert(ctx, held, s.Durability)
 	}
-	durability := store.Replicated
-	if copies, ok := in.Copies.(copyDemander); ok {
-		ctx, durability = copies.DemandCopy(ctx), s.Durability
-	}
-	done, stored, err := in.insert(ctx, held, durability)
+	done, stored, err := in.insert(in.Copies.DemandCopy(ctx), held, s.Durability)
 	if fault.Is(err, fault.Unavailable) || fault.Is(err, fault.Invalid) { // the client has not asked for a copy
 		err = s.peerSilent
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/earlycopy"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -23,16 +24,19 @@ func peersReturn(found *intake.Remote, err error) func(*intake.Config) {
 	}
 }
 
-// copyingStore is a store whose inserts at the durability Replicated fail with err. It accepts no other insert.
+// copyingStore is a store whose inserts that demand a copy fail with err. It accepts no other insert.
 type copyingStore struct {
 	intake.Store
-	err error
+	err        error
+	durability store.Durability // that of the submission
 }
 
 func (s copyingStore) Insert(ctx context.Context, j *job.Job, d store.Durability) (store.Inserted, error) {
 	switch {
-	case d != store.Replicated:
+	case ctx.Value(demandKey{}) == nil:
 		return store.Inserted{}, errors.New("the key was not checked against the copies")
+	case d != s.durability:
+		return store.Inserted{}, errors.New("the job has lost its durability")
 	case s.err != nil:
 		return store.Inserted{}, s.err
 	}
@@ -45,34 +49,23 @@ func (s copyingStore) InsertBegun(ctx context.Context, j *job.Job, _ time.Time, 
 
 func (copyingStore) Confirm(context.Context, job.ID) error { return nil }
 
-func copiesReturn(err error) func(*intake.Config) {
+func (copyingStore) CopyEarly(context.Context, *job.Snapshot, earlycopy.Claim) *earlycopy.Copy {
+	return nil
+}
+
+type demandKey struct{}
+
+func (copyingStore) DemandCopy(ctx context.Context) context.Context {
+	return context.WithValue(ctx, demandKey{}, true)
+}
+
+func copiesReturn(err error) func(*intake.Config) { return copiesAt(store.Default, err) }
+
+func copiesAt(d store.Durability, err error) func(*intake.Config) {
 	return func(c *intake.Config) {
-		s := copyingStore{c.Store, err}
+		s := copyingStore{c.Store, err, d}
 		c.Store, c.Copies = s, s
 	}
-}
-
-// demandingStore is a copyingStore that can demand a copy at the durability Sync.
-type demandingStore struct{ copyingStore }
-
-func (demandingStore) DemandCopy(ctx context.Context) context.Context {
-	return context.WithValue(ctx, demandingStore{}, true)
-}
-
-func (s demandingStore) Insert(ctx context.Context, j *job.Job, d store.Durability) (store.Inserted, error) {
-	if d != store.Sync || ctx.Value(demandingStore{}) == nil {
-		return store.Inserted{}, errors.New("the job needs a sync and a copy")
-	}
-	return s.Store.Insert(ctx, j, d)
-}
-
-func (s demandingStore) InsertBegun(ctx context.Context, j *job.Job, _ time.Time, d store.Durability) (store.Inserted, error) {
-	return s.Insert(ctx, j, d)
-}
-
-func copiesOnDemand(c *intake.Config) {
-	s := demandingStore{copyingStore{Store: c.Store}}
-	c.Store, c.Copies = s, s
 }
 
 func TestKeyIsAcceptedOnlyIfSomeSourceShowsThatItIsFree(t *testing.T) {
@@ -93,8 +86,7 @@ func TestKeyIsAcceptedOnlyIfSomeSourceShowsThatItIsFree(t *testing.T) {
 		"silent peer, copied":         {with: edits{silent, copiesReturn(nil)}},
 		"silent peer, no copy":        {with: edits{silent, copiesReturn(fault.New(fault.Unavailable, "away"))}, want: peer},
 		"silent peer, too large":      {with: edits{silent, copiesReturn(fault.New(fault.Invalid, "large"))}, want: peer},
-		"silent peer, sync":           {with: edits{silent, copiesReturn(nil)}, sub: intake.Submission{Durability: store.Sync}, want: peer},
-		"silent peer, sync and copy":  {with: edits{silent, copiesOnDemand}, sub: intake.Submission{Durability: store.Sync}},
+		"silent peer, sync and copy":  {with: edits{silent, copiesAt(store.Sync, nil)}, sub: intake.Submission{Durability: store.Sync}},
 		"silent peer, to be rerouted": {with: edits{silent, claim(nil)}, sub: intake.Submission{DirectOnly: true, Reroutable: true}, want: peer},
 	} {
 		t.Run(name, func(t *testing.T) {

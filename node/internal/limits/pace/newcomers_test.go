@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 )
 
@@ -47,6 +48,7 @@ func (l *lobby) Reserve(_ quota.Demand, _ quota.Prospect, overtakes bool) (time.
 	return time.Hour, !overtakes && len(l.running) < l.slots
 }
 func (*lobby) DrainTime(quota.Demand, float64) time.Duration { return 0 }
+func (*lobby) OutageReason() waitreason.Reason               { return waitreason.None }
 func (*lobby) Bottleneck(quota.Demand) quota.Bottleneck      { return quota.Bottleneck{} }
 
 // enter adds a new tenant.

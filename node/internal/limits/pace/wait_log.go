@@ -45,10 +45,9 @@ func (t *Target[T]) keyReason(k *apiKey[T], d *quota.Demand, now time.Time) wait
 
 // backendReason names what keeps the backends of a pool from starting a job.
 func backendReason(p *Price, d quota.Demand) waitreason.Reason {
-	call, ok := p.Pooled.(interface{ OutageReason() waitreason.Reason })
-	switch {
-	case ok && call.OutageReason() != waitreason.None:
-		return call.OutageReason()
+	switch outage := p.Pooled.OutageReason(); {
+	case outage != waitreason.None:
+		return outage
 	case p.Pooled.DrainTime(d, 0) == 0:
 		return waitreason.Concurrency
 	case p.Pooled.Bottleneck(d).Cause == quota.ByReportedLimit:

@@ -1,6 +1,10 @@
 package quota
 
-import "time"
+import (
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
+)
 
 // Pooled is a call that may use the quota of any one of several backends.
 type Pooled interface {
@@ -14,4 +18,6 @@ type Pooled interface {
 	DrainTime(d Demand, ahead float64) time.Duration
 	// Bottleneck is State.Bottleneck for all backends together. It may be called after the call has left the queue.
 	Bottleneck(total Demand) Bottleneck
+	// OutageReason is not None if the latest Reserve that failed has found only backends that are paused or down.
+	OutageReason() waitreason.Reason
 }

@@ -183,3 +183,6 @@ type mover struct {
 func (m mover) Destination(_ context.Context, h store.Handed) (handoff.Peer, bool) {
 	return m.choose(h)
 }
+
+// Returns is false, because the work leaves its owners.
+func (mover) Returns() bool { return false }

@@ -36,7 +36,7 @@ func (c Claims) Claim(ctx context.Context, j *job.Job) (*intake.Remote, error) {
 	return remoteJob(h, &j.Request), err
 }
 
-// ClaimFor implements earlycopy.Claimer.
+// ClaimFor implements intake.Region.
 func (c Claims) ClaimFor(j *job.Job) (earlycopy.Claim, bool) {
 	return c.Shared.PrepareClaim(j.Request.Key(), j.ID, c.attempt(j))
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// CopyEarly implements earlycopy.Copier.
+// CopyEarly implements intake.Copies.
 func (r *Replicator) CopyEarly(ctx context.Context, s *job.Snapshot, claim earlycopy.Claim) *earlycopy.Copy {
 	in, ticket, id := &r.inserter, bulk.TicketOf(ctx), s.Job.ID
 	var arg []byte

@@ -33,15 +33,17 @@ type Pools interface {
 	DrainTime(c *Call, d quota.Demand, ahead float64) time.Duration
 	// Bottleneck is quota.Pooled.Bottleneck for a call. It reads only the fields that never change.
 	Bottleneck(c *Call, total quota.Demand) quota.Bottleneck
+	// HasRoom reports whether a plain call of c's kind has no reason to wait for a slot.
+	HasRoom(c *Call) bool
+	// Binding identifies the only backend that a plain call may use now, as on a sticky route, or is 0.
+	Binding(c *Call) uint64
 	// ReadCache asks a server outside of any pool about its prompt cache, with the credentials in a call's headers. The queue calls it
 	// without its lock.
 	ReadCache(ctx context.Context, url string, headers []job.Header) modelapi.Cache
-}
-
-// A LoadReporter is a Pools that can read the load of a server outside of any pool.
-type LoadReporter interface {
-	// ReportLoad blocks until report has returned 0. It uses the credentials in a call's headers.
+	// ReportLoad reads the load of such a server until report has returned 0. The queue calls it without its lock.
 	ReportLoad(ctx context.Context, url string, headers []job.Header, report LoadReport)
+	// Ping sends the pings of such a server, for as long as one is due. The queue calls it without its lock.
+	Ping(ctx context.Context, target string, first congestion.Ping, limit LockedLimit)
 }
 
 // LoadReport calls adaptive.Limit.Report under the limit's lock.
@@ -72,7 +74,7 @@ type Call struct {
 	AtLimit *congestion.Call
 	// Kind is such a call's kind at the whole pool. Only its IDs may be read without the queue's lock.
 	Kind *kinds.Kind
-	// Kept is set before PlainLimits.HasRoom.
+	// Kept is set before Pools.HasRoom.
 	Kept KeptSlot
 	// Endpoint is the modelapi.Endpoint of the call's path.
 	Endpoint string
@@ -204,7 +206,7 @@ func (c *Call) DrainTime(d quota.Demand, ahead float64) time.Duration {
 	return c.pools.DrainTime(c, d, ahead)
 }
 
-// OutageReason returns Outage.
+// OutageReason implements quota.Pooled.
 func (c *Call) OutageReason() waitreason.Reason { return c.Outage }
 
 // Blocked reports whether no backend can start the call now. It returns false if c is nil.

@@ -96,8 +96,3 @@ type CacheObserver interface {
 	// Ended reports the outcome, before the attempt's slot is freed.
 	Ended(r promptcache.Result)
 }
-
-// A CredentialObserver is a CacheObserver that needs the client's API key to ask the server about its cache. A stored call lacks it.
-type CredentialObserver interface {
-	Sending(headers []job.Header)
-}

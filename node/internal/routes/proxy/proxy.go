@@ -38,17 +38,12 @@ type Config struct {
 	Intake Intake
 	Worker Worker
 	Hub    Hub
-	// Clients is the relay to which Worker writes responses. If it is nil, New makes one from RelayBytes and ReadAheadBytes.
+	// Clients is the relay to which Worker writes responses.
 	Clients *relay.Clients
 	// Attempts is the parent context of all attempts. Canceling it aborts the attempts in flight.
 	Attempts context.Context
 	// Room is the memory budget for responses until they are recorded.
 	Room *dispatch.Room
-	// RelayBytes limits the memory of the responses that clients are still reading. 0 means no limit.
-	RelayBytes int64
-	// ReadAheadBytes turns streaming on. It is how far a streamed response is read ahead of a client that stalls, within RelayBytes.
-	// With 0, a response is relayed only when it has been read whole.
-	ReadAheadBytes int64
 	// Load returns the load of a target's queue as seen from the tenant queue l.
 	Load func(l job.Lane) intake.Load
 	// Rerouting reports whether a target's breaker is open with the kind that sends requests to another region. Keep is
@@ -67,12 +62,6 @@ type Proxy struct {
 
 // New returns a proxy.
 func New(c Config) *Proxy {
-	if c.Clients == nil {
-		c.Clients = relay.New(relay.Config{MemoryBytes: c.RelayBytes, ReadAheadBytes: c.ReadAheadBytes, Registerer: c.Registerer})
-		if w, ok := c.Worker.(*worker.Worker); ok && w.Clients == nil {
-			w.Clients = c.Clients
-		}
-	}
 	return &Proxy{Config: c, metrics: newMetrics(c.Registerer)}
 }
 
@@ -103,7 +92,7 @@ type Result struct {
 	// Try must close it.
 	Relay *Relay
 	// Reason is why the job fell back to the queue. It is empty for a relayed response, for a duplicate, and for a response
-	// that was too large to relay or did not fit in RelayBytes.
+	// that was too large to relay or did not fit in the relay's memory.
 	Reason Reason
 	// UpstreamStatus is the target's status if that caused the fallback, and 0 otherwise.
 	UpstreamStatus int

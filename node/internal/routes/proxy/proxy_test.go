@@ -20,6 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/proxy"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -60,8 +61,9 @@ func newRig(t *testing.T) *rig {
 	r.hub = events.New(events.Config{Wait: 2 * time.Second, Registerer: r.registry})
 	r.room = dispatch.NewRoom(1<<20, r.registry)
 	r.Proxy = proxy.New(proxy.Config{
-		Intake: r, Worker: r, Hub: r.hub, Attempts: t.Context(), Room: r.room, RelayBytes: int64(len(large)), Registerer: r.registry,
-		Load: func(job.Lane) intake.Load { return intake.Load{QueueBacklog: 5} },
+		Intake: r, Worker: r, Hub: r.hub, Attempts: t.Context(), Room: r.room, Registerer: r.registry,
+		Clients: relay.New(relay.Config{MemoryBytes: int64(len(large)), Registerer: r.registry}),
+		Load:    func(job.Lane) intake.Load { return intake.Load{QueueBacklog: 5} },
 	})
 	return r
 }

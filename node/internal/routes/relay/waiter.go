@@ -13,8 +13,7 @@ import (
 )
 
 // Observer learns of the attempts of a waiter's job before the waiter's State shows them. It also learns the rest of an attempt
-// during which the waiter has left. Its methods must not call this package, and only Committed may block. It may also be a
-// sink.PausePolicy.
+// during which the waiter has left. Its methods must not call this package, and only Committed may block.
 type Observer interface {
 	Began()
 	// Committed reports that the attempt has become sink.Streaming, with head, or sink.Overdue.
@@ -56,6 +55,8 @@ type Waiter struct {
 	WebSocket bool
 	// MayStand, if set before Join, is the sink.Transfer.MayStand of the job's attempts.
 	MayStand bool
+	// Pauses, if set before Join, decides how long the client may stop reading a stream.
+	Pauses sink.PausePolicy
 
 	clients  *Clients
 	observer Observer
@@ -104,8 +105,8 @@ func (w *Waiter) stream(a *attempt) {
 	h := a.head
 	w.state.Lost = h != nil && w.reader == nil
 	if h != nil && w.reader != nil && w.state.Response == nil {
-		if p, ok := w.observer.(sink.PausePolicy); ok {
-			w.reader.AllowPauses(p)
+		if w.Pauses != nil {
+			w.reader.AllowPauses(w.Pauses)
 		}
 		w.state.Response = a.streamTo(w.reader)
 	}
