@@ -165,8 +165,8 @@ func (c *Client) Dial(ctx context.Context, network, address string) (net.Conn, e
 	return conn, nil
 }
 
-// Do sends a request and returns the response. The caller must close the body, for example with ReadBody, and only one
-// goroutine at a time may use it. Every error is an *Error, including errors from reading the body. If ctx has an
+// Do sends a request and returns the response. The caller must close the body, and only one goroutine at a time may use it.
+// Every error is an *Error, including errors from reading the body. If ctx has an
 // httptrace.ClientTrace, Do calls at least its GotConn and Got1xxResponse hooks. After a redirect, the response's Request has
 // the final URL, and its Response is the redirect.
 func (c *Client) Do(ctx context.Context, r Request) (*http.Response, error) {

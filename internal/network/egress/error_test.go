@@ -98,7 +98,7 @@ func testCauseResetWithinTheBody(t *testing.T, p path) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err = ReadBody(resp, -1, nil); failure(t, err).Cause != Reset || !failure(t, err).Sent {
+	if _, _, err = readBody(resp, -1); failure(t, err).Cause != Reset || !failure(t, err).Sent {
 		t.Errorf("error is %#v", err)
 	}
 }

@@ -69,7 +69,7 @@ func parseOnPath(t *testing.T, r Request, limit int64, do func(Request) (*http.R
 	if err == nil {
 		var body []byte
 		u.Status, u.Header = resp.StatusCode, resp.Header
-		body, u.Truncated, err = ReadBody(resp, limit, nil)
+		body, u.Truncated, err = readBody(resp, limit)
 		u.Body = string(body)
 	}
 	if err != nil {

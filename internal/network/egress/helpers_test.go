@@ -121,7 +121,7 @@ func fetch(ctx context.Context, c *Client, r Request) (int, string, error) {
 	if err != nil {
 		return 0, "", err
 	}
-	body, _, err := ReadBody(resp, -1, nil)
+	body, _, err := readBody(resp, -1)
 	if err != nil {
 		return 0, "", err
 	}

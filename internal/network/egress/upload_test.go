@@ -214,7 +214,7 @@ func TestConcurrentRequestsGetTheirOwnResponses(t *testing.T) {
 						_ = failure(t, err)
 						continue
 					}
-					body, _, err := ReadBody(resp, -1, nil)
+					body, _, err := readBody(resp, -1)
 					if got := string(body); err == nil && got != mine && got != mine[:1] {
 						t.Errorf("%q was answered by %q", mine, got)
 					}

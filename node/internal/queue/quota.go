@@ -45,15 +45,3 @@ func (q *Queue) Quotas(target string, key job.Tenant) []pace.QuotaView {
 	defer t.mu.Unlock()
 	return t.pace.Quotas(key, time.Now())
 }
-
-// Unthrottle lets the calls of an API key start although the target keeps rejecting them.
-//
-// Deprecated: A key ends its own pause once waiting no longer helps.
-func (q *Queue) Unthrottle(target string, key job.Tenant) {
-	if t := q.find(target); t != nil {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.pace.Unthrottle(key)
-		t.schedule(time.Now())
-	}
-}

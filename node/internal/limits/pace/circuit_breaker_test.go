@@ -45,7 +45,7 @@ func (s *breakerScript) command(out *strings.Builder, words []string) error {
 	switch verb {
 	case "breaker":
 		set, err := cooldown(words[1:])
-		s.budget = NewBudget(Settings{RPS: 10, MaxConcurrent: 1, Breaker: set})
+		s.budget = newBudget(Settings{RPS: 10, MaxConcurrent: 1, Breaker: set})
 		return err
 	case "refused":
 		n, err := strconv.Atoi(cmp.Or(args[0], "1"))
@@ -192,7 +192,7 @@ func FuzzReadOverload(f *testing.F) {
 		if o.Kind != want || o.RetryAfter < 0 {
 			t.Errorf("%d: got %+v, want %v", status, o, want)
 		}
-		b := NewBudget(Settings{RPS: 1, MaxConcurrent: 1, Breaker: Cooldown{Default: time.Second, Multiplier: 2, RetryAfterMax: time.Minute}})
+		b := newBudget(Settings{RPS: 1, MaxConcurrent: 1, Breaker: Cooldown{Default: time.Second, Multiplier: 2, RetryAfterMax: time.Minute}})
 		b.Done(Signal{Status: status, Overload: o}, start)
 		if kind, until := b.Breaker().Open(start); kind != want && status != 0 || until.Sub(start) > 2*time.Minute {
 			t.Errorf("%d: open for %v until %v after %+v", status, kind, until, o)
@@ -226,7 +226,7 @@ func TestBreakerInvariants(t *testing.T) {
 			Multiplier:    rapid.IntRange(1, 5).Draw(t, "multiplier"),
 			RetryAfterMax: time.Duration(rapid.IntRange(1, 600).Draw(t, "most")) * time.Second,
 		}
-		b, now := NewBudget(Settings{RPS: 10, MaxConcurrent: 1, Breaker: set}), start
+		b, now := newBudget(Settings{RPS: 10, MaxConcurrent: 1, Breaker: set}), start
 		row, longest, ends := 0, time.Duration(0), start
 		for range rapid.IntRange(1, 200).Draw(t, "steps") {
 			now = now.Add(time.Duration(rapid.Int64Range(0, 20e9).Draw(t, "ns")))
@@ -274,7 +274,7 @@ func TestZeroBreakerIsClosed(t *testing.T) {
 	if kind, until := new(Breaker).Open(start); kind != BreakerClosed || !until.IsZero() {
 		t.Errorf("open for %v until %v", kind, until)
 	}
-	b := NewBudget(Settings{RPS: 1, MaxConcurrent: 1}) // with the default cooldown
+	b := newBudget(Settings{RPS: 1, MaxConcurrent: 1}) // with the default cooldown
 	for range 3 {
 		b.Done(unreachable(), start)
 	}

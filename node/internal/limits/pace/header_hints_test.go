@@ -122,7 +122,7 @@ func FuzzReadSignal(f *testing.F) {
 		if s.RetryAfter.Wait < 0 || s.MaxConcurrent.Given() && s.MaxConcurrent.Value < 1 || s.MaxBacklog.Value < 0 {
 			t.Errorf("got %+v", s)
 		}
-		b := NewBudget(Settings{RPS: 10, MaxConcurrent: 4})
+		b := newBudget(Settings{RPS: 10, MaxConcurrent: 4})
 		b.Take(start)
 		b.Done(s, start)
 		if r := b.Rate(); !(r >= MinRPS && r <= 10) || b.MaxConcurrent() < 1 || b.MaxConcurrent() > 4 {

@@ -72,13 +72,3 @@ func (t *Target[T]) SubjectWait(p *Price, now time.Time) time.Duration {
 	}
 	return t.keyOf(p.Key, now).SubjectWait(&quota.Demand{Subject: p.Subject, StartBy: p.StartBy}, now)
 }
-
-// Unthrottle ends the pause and the ramp that rejections have caused for an API key.
-//
-// Deprecated: A key ends its own pause once waiting no longer helps.
-func (t *Target[T]) Unthrottle(key [16]byte) {
-	if k := t.findKey(key); k != nil {
-		k.Resume()
-		t.wakeKey(k)
-	}
-}

@@ -28,7 +28,7 @@ func near(a, b float64) bool { return a-b < 1e-6 && b-a < 1e-6 }
 func interval(rps float64) time.Duration { return ratemath.Seconds((1 + 2*ratemath.Epsilon) / rps) }
 
 func budgetOf(rps float64, slots int) *Budget {
-	return NewBudget(Settings{RPS: rps, MaxConcurrent: slots})
+	return newBudget(Settings{RPS: rps, MaxConcurrent: slots})
 }
 
 func TestHeadersOnlyLower(t *testing.T) {
@@ -110,7 +110,7 @@ func TestLimitRisesAfterHintExpires(t *testing.T) {
 }
 
 func TestHintTTLIsConfigurable(t *testing.T) {
-	b := NewBudget(Settings{RPS: 4, MaxConcurrent: 4, HintTTL: time.Second})
+	b := newBudget(Settings{RPS: 4, MaxConcurrent: 4, HintTTL: time.Second})
 	b.Done(successSignal("X-Aqueduct-Rps", "2"), at(0))
 	b.Done(successSignal(), at(999*time.Millisecond))
 	if b.Rate() != 2 {
@@ -247,7 +247,7 @@ func TestDirectAttemptsObeyWhatWasLearned(t *testing.T) {
 }
 
 func TestSlowStart(t *testing.T) {
-	b := NewBudget(Settings{RPS: 10, MaxConcurrent: 4, SlowStart: true, Idle: time.Minute})
+	b := newBudget(Settings{RPS: 10, MaxConcurrent: 4, SlowStart: true, Idle: time.Minute})
 	b.Take(at(0))
 	if l := b.Limits(at(0)).RPS; l.Value != SlowStartRPS || l.Source != SourceSlowStart || l.Stale {
 		t.Fatalf("at its start: %+v", l)
@@ -289,7 +289,7 @@ func TestSlowStart(t *testing.T) {
 
 // The gap between two dispatches at a low rate does not count as an idle period, however short Settings.Idle is.
 func TestSlowStartEndsForAnyIdlePeriod(t *testing.T) {
-	b := NewBudget(Settings{RPS: 10, MaxConcurrent: 4, SlowStart: true, Idle: time.Second})
+	b := newBudget(Settings{RPS: 10, MaxConcurrent: 4, SlowStart: true, Idle: time.Second})
 	now := start
 	for range 70 {
 		wait, ok := b.Wait(now)
@@ -310,7 +310,7 @@ func TestSlowStartEndsForAnyIdlePeriod(t *testing.T) {
 }
 
 func TestSlowStartIsNoFasterThanConfigured(t *testing.T) {
-	b := NewBudget(Settings{RPS: 0.3, MaxConcurrent: 4, SlowStart: true})
+	b := newBudget(Settings{RPS: 0.3, MaxConcurrent: 4, SlowStart: true})
 	b.Take(start)
 	if l := b.Limits(start).RPS; l.Value != 0.3 || l.Source != SourceConfigured {
 		t.Errorf("got %+v", l)
@@ -334,7 +334,7 @@ func TestLearnedLimitInvariants(t *testing.T) {
 			RPS: rapid.Float64Range(1, 1000).Draw(t, "configured"), MaxConcurrent: rapid.IntRange(1, 20).Draw(t, "slots"),
 			SlowStart: rapid.Bool().Draw(t, "slow"), HintTTL: time.Second,
 		}
-		b, now := NewBudget(set), start
+		b, now := newBudget(set), start
 		allowed, starts := 1+set.RPS*Slack.Seconds(), 0.0
 		for range rapid.IntRange(1, 300).Draw(t, "steps") {
 			step := time.Duration(rapid.Int64Range(0, 400e6).Draw(t, "ns"))

@@ -66,7 +66,7 @@ func TestSharesDoNotExceedLimit(t *testing.T) {
 // A change in the number of shares applies immediately and keeps the learned limits.
 func TestBudgetFollowsChangedShare(t *testing.T) {
 	s := Settings{RPS: 30, MaxConcurrent: 6}
-	b := NewBudget(s)
+	b := newBudget(s)
 	b.Take(start)
 	b.Done(Signal{Status: 200, RPS: Hint[float64]{12, "X-Aqueduct-Rps"}}, start)
 	for _, c := range []struct {

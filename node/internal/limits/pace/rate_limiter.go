@@ -32,13 +32,6 @@ type Budget struct {
 	outage  hold.State
 }
 
-// NewBudget returns a limiter with the given settings and no learned limits.
-func NewBudget(s Settings) *Budget {
-	b := &Budget{}
-	b.Configure(s)
-	return b
-}
-
 // Configure applies new settings. It keeps the used rate, the in-flight count and the learned limits. A limit that is not
 // positive is replaced by the minimum.
 func (b *Budget) Configure(s Settings) {

@@ -10,6 +10,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
+func newBudget(s Settings) *Budget {
+	b := new(Budget)
+	b.Configure(s)
+	return b
+}
+
 // drive dispatches as often as the budget allows during a span and returns the start times. late supplies each dispatch's
 // delay.
 func drive(b *Budget, from time.Time, span time.Duration, late func() time.Duration) []time.Time {
@@ -47,7 +53,7 @@ func most(starts []time.Time, window time.Duration) int {
 func TestBudgetHoldsItsRate(t *testing.T) {
 	for _, rps := range []float64{0.25, 1, 3, 49.9, 50, 1000, 5000} {
 		const span = 200 * time.Second
-		starts := drive(NewBudget(Settings{RPS: rps, MaxConcurrent: 1}), start, span, punctual)
+		starts := drive(newBudget(Settings{RPS: rps, MaxConcurrent: 1}), start, span, punctual)
 		if n, want := float64(len(starts)), rps*span.Seconds(); n < want || n > want+1+rps*Slack.Seconds() {
 			t.Errorf("%v rps: %v dispatches in %v, want %v", rps, n, span, want)
 		}
@@ -58,21 +64,21 @@ func TestBudgetHoldsItsRate(t *testing.T) {
 }
 
 func TestBudgetAt50ASecondIsNeverAbove51(t *testing.T) {
-	starts := drive(NewBudget(Settings{RPS: 50, MaxConcurrent: 1}), start, time.Minute, punctual)
+	starts := drive(newBudget(Settings{RPS: 50, MaxConcurrent: 1}), start, time.Minute, punctual)
 	if n := most(starts, time.Second); n > 51 {
 		t.Errorf("%d dispatches in one second", n)
 	}
 }
 
 func TestBudgetMakesUpForLateTimers(t *testing.T) {
-	starts := drive(NewBudget(Settings{RPS: 5000, MaxConcurrent: 1}), start, 20*time.Second, func() time.Duration { return 7 * time.Millisecond })
+	starts := drive(newBudget(Settings{RPS: 5000, MaxConcurrent: 1}), start, 20*time.Second, func() time.Duration { return 7 * time.Millisecond })
 	if n := len(starts); n < 99_990 || n > 100_051 {
 		t.Errorf("%d dispatches in 20 s, want 100000", n)
 	}
 }
 
 func TestBudgetEarnsNoCreditWhileIdle(t *testing.T) {
-	b := NewBudget(Settings{RPS: 10, MaxConcurrent: 1})
+	b := newBudget(Settings{RPS: 10, MaxConcurrent: 1})
 	drive(b, start, time.Second, punctual)
 	starts := drive(b, start.Add(time.Hour), time.Second, punctual)
 	if n := most(starts, time.Second); n > 11 {
@@ -81,7 +87,7 @@ func TestBudgetEarnsNoCreditWhileIdle(t *testing.T) {
 }
 
 func TestBudgetBoundsConcurrency(t *testing.T) {
-	b := NewBudget(Settings{RPS: 1e9, MaxConcurrent: 3})
+	b := newBudget(Settings{RPS: 1e9, MaxConcurrent: 3})
 	for i := range 3 {
 		if wait, ok := b.Wait(start); !ok || wait != 0 {
 			t.Fatalf("dispatch %d: %v, %v", i, wait, ok)
@@ -103,7 +109,7 @@ func TestBudgetBoundsConcurrency(t *testing.T) {
 }
 
 func TestExtraDoneFreesNoSlot(t *testing.T) {
-	b := NewBudget(Settings{RPS: 1e9, MaxConcurrent: 1})
+	b := newBudget(Settings{RPS: 1e9, MaxConcurrent: 1})
 	b.Done(Signal{}, start)
 	b.Take(start)
 	if _, ok := b.Wait(start); ok || b.InFlight() != 1 {
@@ -112,7 +118,7 @@ func TestExtraDoneFreesNoSlot(t *testing.T) {
 }
 
 func TestConfigureAppliesToCurrentWait(t *testing.T) {
-	b := NewBudget(Settings{RPS: MinRPS, MaxConcurrent: 10})
+	b := newBudget(Settings{RPS: MinRPS, MaxConcurrent: 10})
 	b.Take(start)
 	if wait, _ := b.Wait(start); wait < 3900*time.Millisecond || wait > 4*time.Second {
 		t.Fatalf("at %v rps the wait is %v", b.Rate(), wait)
@@ -129,7 +135,7 @@ func TestConfigureAppliesToCurrentWait(t *testing.T) {
 
 func TestBudgetWithInvalidSettings(t *testing.T) {
 	for _, rps := range []float64{0, -1, math.NaN(), math.Inf(-1)} {
-		b := NewBudget(Settings{RPS: rps, MaxConcurrent: 0})
+		b := newBudget(Settings{RPS: rps, MaxConcurrent: 0})
 		if b.Rate() != MinRPS {
 			t.Errorf("%v rps: rate is %v", rps, b.Rate())
 		}
@@ -138,7 +144,7 @@ func TestBudgetWithInvalidSettings(t *testing.T) {
 		}
 	}
 	for _, rps := range []float64{math.SmallestNonzeroFloat64, 1e-12} {
-		b := NewBudget(Settings{RPS: rps, MaxConcurrent: 2})
+		b := newBudget(Settings{RPS: rps, MaxConcurrent: 2})
 		b.Take(start)
 		if wait, ok := b.Wait(start); !ok || wait < 100*365*24*time.Hour {
 			t.Errorf("%v rps: wait is %v", rps, wait)
@@ -150,7 +156,7 @@ func TestBudgetWithInvalidSettings(t *testing.T) {
 func TestBudgetInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		set := Settings{RPS: rapid.Float64Range(MinRPS, 10_000).Draw(t, "rps"), MaxConcurrent: rapid.IntRange(1, 20).Draw(t, "max")}
-		b, now := NewBudget(set), start
+		b, now := newBudget(set), start
 		var starts []time.Time
 		for range rapid.IntRange(1, 300).Draw(t, "steps") {
 			now = now.Add(time.Duration(rapid.Int64Range(-1e6, 50e6).Draw(t, "ns")))
@@ -181,7 +187,7 @@ func TestBudgetInvariants(t *testing.T) {
 }
 
 func BenchmarkBudget(b *testing.B) {
-	budget, now := NewBudget(Settings{RPS: 1e9, MaxConcurrent: 10}), start
+	budget, now := newBudget(Settings{RPS: 1e9, MaxConcurrent: 10}), start
 	for b.Loop() {
 		now = now.Add(time.Microsecond)
 		if wait, ok := budget.Wait(now); !ok || wait > 0 {

@@ -1,11 +1,6 @@
 package pace
 
-import (
-	"net/http"
-	"time"
-
-	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
-)
+import "time"
 
 // RetryAfter is the retry delay that a target asked for.
 type RetryAfter struct {
@@ -33,13 +28,4 @@ func (r RetryAfter) Or(backoff, limit time.Duration) time.Duration {
 func (r RetryAfter) UpTo(limit time.Duration) RetryAfter {
 	r.Wait = min(r.Wait, limit)
 	return r
-}
-
-// ParseRetryAfter returns the wait that the headers of a 429 state: Retry-After (RFC 9110, 10.2.3), or else the reset of the rate limit
-// that is exhausted. docs/reference/pacing.md lists the headers.
-//
-// Fractions of a second are rounded up. A point in time is measured from the response's Date header, or from now if there is
-// none. Only "Retry-After: 0" gives a wait below MinBackoff.
-func ParseRetryAfter(h http.Header, now time.Time) RetryAfter {
-	return RetryAfter(ratelimit.Response(http.StatusTooManyRequests, h, nil, now).Wait)
 }

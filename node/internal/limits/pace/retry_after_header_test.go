@@ -9,7 +9,14 @@ import (
 	"unicode/utf8"
 
 	"pgregory.net/rapid"
+
+	"github.com/aquifer-fleet/aquifer/internal/provider/ratelimit"
 )
+
+// waitOf429 returns the wait that the headers of a 429 state.
+func waitOf429(h http.Header, now time.Time) RetryAfter {
+	return RetryAfter(ratelimit.Response(http.StatusTooManyRequests, h, nil, now).Wait)
+}
 
 var start = time.Date(2026, 10, 11, 12, 0, 0, 0, time.UTC)
 
@@ -39,7 +46,7 @@ func checkRetryAfter(t *testing.T, cases []retryAfterCase) {
 	t.Helper()
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			got := ParseRetryAfter(c.in, start)
+			got := waitOf429(c.in, start)
 			if got.OK != (c.wait >= 0) || got.OK && got.Wait != c.wait {
 				t.Errorf("got %v, %v; want %v", got.Wait, got.OK, c.wait)
 			}
@@ -69,7 +76,7 @@ func TestRetryAfterAsAUnixTime(t *testing.T) {
 
 func TestRetryAfterOverflow(t *testing.T) {
 	for _, raw := range []string{"9223372037", "9223372036854775807", "99999999999999999999", strings.Repeat("9", 100)} {
-		got := ParseRetryAfter(headers("Retry-After", raw), start)
+		got := waitOf429(headers("Retry-After", raw), start)
 		if !got.OK || got.Wait < 200*365*24*time.Hour {
 			t.Errorf("%s: got %v, %v; want centuries", raw, got.Wait, got.OK)
 		}
@@ -107,7 +114,7 @@ func TestRetryAfterDates(t *testing.T) {
 	rfc850 := in90.Format("Monday, 02-Jan-06 15:04:05 GMT")
 	late := func(value string) http.Header { return dated(start.Add(-time.Hour), "Retry-After", value) }
 	// The response arrived 600 ms after a full second, so the date is 400 ms ahead.
-	sub := ParseRetryAfter(headers("Retry-After", imf(start.Add(time.Second))), start.Add(600*time.Millisecond))
+	sub := waitOf429(headers("Retry-After", imf(start.Add(time.Second))), start.Add(600*time.Millisecond))
 	if !sub.OK || sub.Wait != time.Second {
 		t.Errorf("400 ms ahead: got %v, want 1s", sub.Wait)
 	}
@@ -156,7 +163,7 @@ func TestRateLimitResetHeaders(t *testing.T) {
 }
 
 func TestRawRetryAfterIsSafeToStore(t *testing.T) {
-	r := ParseRetryAfter(headers("Retry-After", "\xff\xfe"+strings.Repeat("ä", 200)), start)
+	r := waitOf429(headers("Retry-After", "\xff\xfe"+strings.Repeat("ä", 200)), start)
 	if !utf8.ValidString(r.Raw) || len(r.Raw) > 128 || r.Raw == "" {
 		t.Errorf("got %q", r.Raw)
 	}
@@ -181,7 +188,7 @@ func FuzzRetryAfter(f *testing.F) {
 		f.Add("X-RateLimit-Reset-Requests", s, "Sun, 06 Nov 1994 08:49:37 GMT")
 	}
 	f.Fuzz(func(t *testing.T, name, value, date string) {
-		checkSane(t, ParseRetryAfter(headers(name, value, "Date", date), start))
+		checkSane(t, waitOf429(headers(name, value, "Date", date), start))
 	})
 }
 
@@ -191,7 +198,7 @@ func TestRetryAfterParsesValidValues(t *testing.T) {
 		skew := time.Duration(rapid.Int64Range(-1e6, 1e6).Draw(t, "skew")) * time.Second
 		n := rapid.SampledFrom([]string{http.TimeFormat, time.ANSIC}).Draw(t, "form")
 		clock := start.Add(skew)
-		r := ParseRetryAfter(dated(clock, "Retry-After", clock.Add(time.Duration(seconds)*time.Second).Format(n)), start)
+		r := waitOf429(dated(clock, "Retry-After", clock.Add(time.Duration(seconds)*time.Second).Format(n)), start)
 		if want := max(time.Duration(seconds)*time.Second, MinBackoff); !r.OK || r.Wait != want {
 			t.Fatalf("got %+v, want %v", r, want)
 		}
@@ -207,7 +214,7 @@ func TestRetryAfterNamesItsHeader(t *testing.T) {
 		"X-Ratelimit-Reset-Requests": headers("X-RateLimit-Reset-Requests", "9s", "X-RateLimit-Reset-Tokens", "8s"),
 		"X-Ratelimit-Reset-Tokens":   headers("X-RateLimit-Reset-Requests", "7s", "X-RateLimit-Reset-Tokens", "8s"),
 	} {
-		if got := ParseRetryAfter(in, start); got.Header != want {
+		if got := waitOf429(in, start); got.Header != want {
 			t.Errorf("got %+v, want %q", got, want)
 		}
 	}

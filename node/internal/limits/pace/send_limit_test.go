@@ -11,7 +11,7 @@ import (
 func TestRequestsAreSentAtTheRateLimit(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rps := rapid.Float64Range(0.01, 1000).Draw(t, "rps")
-		b, now := NewBudget(Settings{RPS: rps, MaxConcurrent: 1000}), start
+		b, now := newBudget(Settings{RPS: rps, MaxConcurrent: 1000}), start
 		var left []time.Time
 		leave := func() bool {
 			if !b.Depart(now) {

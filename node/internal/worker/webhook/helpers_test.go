@@ -23,7 +23,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var errDisk = errors.New("disk on fire")
 
-var policy = webhook.Policy{MaxAttempts: webhook.DefaultMaxAttempts, BackoffMax: 5 * time.Minute, RetryAfterMax: time.Hour}
+var policy = webhook.Policy{MaxAttempts: 5, BackoffMax: 5 * time.Minute, RetryAfterMax: time.Hour}
 
 // memory is a fake store with one job and injectable errors.
 type memory struct {

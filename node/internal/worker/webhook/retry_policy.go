@@ -20,11 +20,6 @@ type Policy struct {
 	rules delivery.Rules // of the receiver; Deliver sets them
 }
 
-// DefaultMaxAttempts is one attempt and four retries, as a job has.
-//
-// Deprecated: A node allows job.DefaultWebhookMaxRetries retries.
-const DefaultMaxAttempts = 1 + job.DefaultMaxRetries
-
 // Reply is the result of one delivery attempt.
 type Reply struct {
 	Status int            // the receiver's HTTP status; 0 if there was no response
