@@ -95,7 +95,10 @@ func TestEveryFieldOfTheLastReleaseIsDecoded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sent := reflect.New(typeOf(strings.Split(strings.TrimSpace(string(text)), "\n"), "handoff.batch"))
+	lines := slices.DeleteFunc(strings.Split(strings.TrimSpace(string(text)), "\n"), func(line string) bool {
+		return strings.HasPrefix(line, "handoff.batch HasPoolJobs ") // v0.12.0 declares it, but never sets it
+	})
+	sent := reflect.New(typeOf(lines, "handoff.batch"))
 	Fill(sent.Elem(), nil)
 	body, err := cbor.Marshal(sent.Interface())
 	if err == nil {

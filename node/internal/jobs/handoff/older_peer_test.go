@@ -13,7 +13,6 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -70,20 +69,6 @@ func TestJobWithAnUnknownFieldStaysWholeAndTheOthersMoveWhole(t *testing.T) {
 				t.Errorf("the log lacks %q: %s", part, &log)
 			}
 		}
-	})
-}
-
-func TestFieldsThatV0100SendsAsHeadersAreStored(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		w := newWorld(t, "b")
-		b := w.nodes["b"]
-		h := store.NewHanded(job.Snapshot{Job: w.job("u"), State: job.State{Tried: 1, Attempts: []job.Attempt{{Number: 1}}}}, nil)
-		w.want(b.post(encode(t, body{Version: 1, Work: []store.Handed{h}}), func(r *http.Request) {
-			r.Header.Set("X-Aqueduct-Wait-Reasons", "AAE=")
-		}).Code, http.StatusOK)
-		got, err := b.Get(t.Context(), h.Job.ID)
-		b.ok(err)
-		w.want(got.State.Attempts[0].WaitReason, waitreason.Reason(1))
 	})
 }
 

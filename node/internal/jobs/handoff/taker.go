@@ -89,7 +89,6 @@ func (t *Taker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var work []store.Handed
 	if err == nil {
 		work, err = t.codec.readBatch(body, finished)
-		restoreWaitReasons(work, r.Header.Get(waitReasonsHeader))
 		restoreOutages(work, r.Header.Get(outagesHeader))
 	}
 	switch {

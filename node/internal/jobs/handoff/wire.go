@@ -36,8 +36,7 @@ const Refused Verdict = 5
 type batch struct {
 	Version int            `cbor:"1,keyasint"`
 	Work    []store.Handed `cbor:"2,keyasint"`
-	// HasPoolJobs has no effect. v0.10.0 sends it, so the decoder must know it.
-	HasPoolJobs bool `cbor:"24,keyasint,omitempty"`
+	// Field 24 is reserved.
 }
 
 // batchResponse is the body of a response.
