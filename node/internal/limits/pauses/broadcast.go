@@ -3,7 +3,6 @@ package pauses
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
@@ -20,7 +19,7 @@ type broadcast struct {
 	ToRegion bool            `cbor:"3,keyasint,omitempty"` // the receiver passes it on to its members
 	Missing  []string        `cbor:"4,keyasint,omitempty"` // those of them that have not confirmed it
 
-	// v0.10.0 lacks these fields. Records has the record of Limits, and Latest is the time of the command that the responders now follow.
+	// Records has the record of Limits, and Latest is the time of the command that the responders now follow.
 	Records records  `cbor:"5,keyasint,omitempty"`
 	Latest  int64    `cbor:"6,keyasint,omitempty"`
 	Stopped []string `cbor:"7,keyasint,omitempty"` // see Status.StoppedNodes
@@ -56,12 +55,8 @@ func (s *Service) broadcast(ctx context.Context, scope fanout.Scope, request bro
 }
 
 func (s *Service) applyBroadcast(ctx context.Context, request broadcast) (response broadcast, err error) {
-	switch {
-	case request.Limits == nil:
+	if request.Limits == nil {
 		return response, s.cfg.Hosts.EndWaits(ctx, request.Host)
-	case request.Records == nil: // v0.10.0 does not say what its command covers, but sends it only to whole regions
-		key := limit{limitName{s.scopeName(fanout.Region), request.Host}, *request.Limits}.key()
-		request.Records = records{key: {At: s.current().nextTime(time.Now())}}
 	}
 	s.merge(request.Records)
 	response.Latest = s.followed(s.current().limits(), request.Host).SetAt

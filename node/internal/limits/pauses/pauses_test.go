@@ -2,7 +2,6 @@ package pauses
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -11,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -124,35 +122,5 @@ func TestOnlyTheLatestLimitOfEachScopeIsKept(t *testing.T) {
 	}
 	if slices.Sort(kept); !slices.Equal(kept, []float64{0.5, 4, 5}) {
 		t.Errorf("kept %v", rs)
-	}
-}
-
-// hostLimits is a Hosts that records the latest override.
-type hostLimits struct {
-	Hosts
-	override store.Override
-}
-
-func (h *hostLimits) Limit(_ context.Context, _ string, o store.Override) error {
-	h.override = o
-	return nil
-}
-
-func TestRemovalByTheLastReleaseCoversNodesThatStartLater(t *testing.T) {
-	start := func(id string) (*Service, *hostLimits) {
-		n, hosts := &fakeNode{stored: map[string]store.Override{}}, new(hostLimits)
-		s, err := Load(t.Context(), Config{NodeID: id, Region: "ams", Pools: n, Store: n, Hosts: hosts, Logger: slog.New(slog.DiscardHandler)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return s, hosts
-	}
-	s, _ := start("a")
-	_, limitErr := s.Limit(t.Context(), fanout.Fleet, "api.test", store.Override{RPS: 0.5})
-	_, clearErr := s.applyBroadcast(t.Context(), broadcast{Host: "api.test", Limits: &store.Override{}})
-	later, hosts := start("b")
-	later.merge(s.current())
-	if err := errors.Join(limitErr, clearErr, later.applyRoutes(t.Context())); err != nil || hosts.override.RPS != 0 {
-		t.Errorf("the new node has %+v: %v", hosts.override, err)
 	}
 }
