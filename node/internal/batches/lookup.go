@@ -40,7 +40,7 @@ func (s *Service) askPeers(do func(ask asker) error) (failed []string, _ error) 
 	var all sync.WaitGroup
 	for i, id := range ids {
 		all.Go(func() {
-			if err := do(s.peer(id)); err != nil && !errors.Is(err, errors.ErrUnsupported) { // an earlier release has no batches
+			if err := do(s.peer(id)); err != nil {
 				errs[i] = fmt.Errorf("%w: %s: %w", errPeer, id, err)
 			}
 		})

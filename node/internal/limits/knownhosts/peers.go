@@ -2,11 +2,9 @@ package knownhosts
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 )
 
@@ -14,8 +12,6 @@ const (
 	// Path is the route at which nodes exchange their hosts.
 	Path        = "/internal/cluster/known-hosts"
 	sendTimeout = 2 * time.Second
-	// olderPeerWait spaces the requests to a node whose release lacks Path. It asks for all hosts after its upgrade.
-	olderPeerWait = time.Minute
 )
 
 // message is the request and the response at Path.
@@ -40,12 +36,10 @@ func (s *Set) Share(ctx context.Context, peers exchange.Peers) {
 		}
 		sending, cancel := context.WithTimeout(ctx, sendTimeout)
 		defer cancel()
-		switch response, err := exchange.Send(sending, peers, id, Path, message{Hosts: changed, WantsAll: !last.ever}); {
-		case err == nil:
+		response, err := exchange.Send(sending, peers, id, Path, message{Hosts: changed, WantsAll: !last.ever})
+		if err == nil {
 			*last = sent{true, version}
 			s.merge(response.Hosts)
-		case errors.Is(err, errors.ErrUnsupported):
-			ctxtime.Sleep(ctx, olderPeerWait)
 		}
 	}
 	_ = rounds.Run(ctx) // it returns nil
