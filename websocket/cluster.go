@@ -140,7 +140,7 @@ func (s *Server) dialPeer(r *http.Request, q request, peer *Peer, heldOnly bool)
 	if heldOnly {
 		header.Set(headerHeldOnly, "true")
 		params := r.URL.Query()
-		params.Del(protocol.ParamOnGap) // a node of an earlier release ignores the header, and must not upgrade to report its gap
+		params.Del(protocol.ParamOnGap) // a peer must upgrade only to serve the session, not to report a gap
 		query, timeout = params.Encode(), searchTimeout
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)

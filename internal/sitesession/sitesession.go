@@ -54,7 +54,7 @@ import (
 )
 
 const (
-	// PeerPath is where a node takes the handshakes that another has bridged. A node of an earlier release responds with 404.
+	// PeerPath is where a node takes the handshakes that another has bridged.
 	PeerPath = "/internal/replay"
 	// ParamPrefix starts the names of the node's parameters at a site.
 	ParamPrefix = "aqueduct_"

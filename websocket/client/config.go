@@ -52,8 +52,7 @@ type Config struct {
 	// HandshakeTimeout (15 s) bounds one attempt to connect.
 	HandshakeTimeout time.Duration
 	// IdleTimeout is how long a connection may carry neither data nor a ping before it counts as lost. The default is 20 s, or
-	// 10 s with an unconfirmed command. A node of v0.8.0 or earlier sends no heartbeats: there the default is 60 s, and a value
-	// must exceed the node's AQUIFER_WS_PING_INTERVAL_SECONDS.
+	// 10 s with an unconfirmed command. Until the first heartbeat, as in a front door's waiting room, it is 60 s.
 	IdleTimeout time.Duration
 	// MaxPending (1,024) is how many commands may be unrecorded before Send blocks.
 	MaxPending int

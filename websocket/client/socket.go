@@ -128,7 +128,7 @@ func (s *socket) receive(data []byte) error {
 }
 
 // trackWaitingRoom holds the commands while a front door keeps the socket waiting, and resends them when a node
-// responds. A node starts with a heartbeat, or if it is older, with the status replaying or unrecorded. Any other first
+// responds. A node starts with a heartbeat, or without those, with the status replaying or unrecorded. Any other first
 // status comes from a front door, which may discard what it receives.
 func (s *socket) trackWaitingRoom(e protocol.Envelope) {
 	switch {

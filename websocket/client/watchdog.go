@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// The default limits on silence: of a node that sends heartbeats, the same with an unconfirmed command, and of an older node.
+	// The default limits on silence: after the first heartbeat, the same with an unconfirmed command, and before it.
 	heartbeatTimeout = 20 * time.Second
 	confirmTimeout   = 10 * time.Second
 	pingTimeout      = time.Minute

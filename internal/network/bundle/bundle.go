@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// Path is where a member receives bundles. A release that lacks it responds with 404.
+// Path is where a member receives bundles.
 const Path = "/internal/bundle"
 
 const (

@@ -2,7 +2,7 @@
 // The request may be what kills its backends.
 //
 // A node passes the count on in Header when it forwards the request. The receiver reports the first loss in a 102 response before
-// it sends the request again, so the sender has the count even if the receiver then dies. A node of an older release ignores Header.
+// it sends the request again, so the sender has the count even if the receiver then dies.
 package sends
 
 import (

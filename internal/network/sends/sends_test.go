@@ -47,7 +47,7 @@ func TestCountCrossesNodesInBothDirections(t *testing.T) {
 	}
 }
 
-func TestOlderNodeGetsNoReport(t *testing.T) {
+func TestSenderWithoutTheHeaderGetsNoReport(t *testing.T) {
 	w := httptest.NewRecorder()
 	if Continue(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", http.NoBody)).Lose(); w.Code != http.StatusOK {
 		t.Errorf("got a %d", w.Code)

@@ -144,8 +144,8 @@ func has(headers []job.Header, name string) bool {
 // equalFold compares header names case-insensitively. It checks the length first because most names differ in length.
 func equalFold(a, b string) bool { return len(a) == len(b) && strings.EqualFold(a, b) }
 
-// FinalURLHeader is added to a response that came after a redirect. As a header, the URL reaches every reader of the result, and needs no
-// field that a node of an earlier release would reject.
+// FinalURLHeader is added to a response that came after a redirect. As a header, the URL reaches every reader of the result.
+// Stored results hold it.
 const FinalURLHeader = "X-Aqueduct-Final-Url"
 
 func addFinalURL(resp *http.Response) {

@@ -62,7 +62,7 @@ type regionNode struct {
 	reported int // inFlight when load was reported
 }
 
-// report records the node's load on a route. A node that reports none lacks the route, or runs an older release.
+// report records the node's load on a route. A node that reports none lacks the route.
 func (n *regionNode) report(loads hop.Loads, route string) {
 	load, ok := loads[route]
 	load.Down = load.Down || !ok

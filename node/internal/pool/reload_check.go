@@ -14,8 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
 
-// The time that new backends have to start, and the time that the current ones then have to respond. A node of v0.8.0 waits 4 s for
-// the reload of a peer.
+// The time that new backends have to start, and the time that the current ones then have to respond.
 const newBackendsTime, currentBackendsTime = 2500 * time.Millisecond, time.Second
 
 var errNoResponse = errors.New("no response in time")

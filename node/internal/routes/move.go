@@ -74,7 +74,7 @@ func discardReason(err error) string {
 	return job.ReasonNotExecuted
 }
 
-// waitedHeader holds the milliseconds since a call that has yielded first arrived. An older node ignores it.
+// waitedHeader holds the milliseconds since a call that has yielded first arrived.
 const waitedHeader = "X-Aquifer-Waited-Ms"
 
 // CarryWait records in the headers of a call that yields how long it has waited, so that its limits do not start again.

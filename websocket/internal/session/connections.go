@@ -34,7 +34,7 @@ type connections struct {
 	Answered int `json:"answered,omitempty"`
 	// AskedAt is the Unix millisecond of the first unanswered heartbeat, which may be that of an earlier socket.
 	AskedAt int64 `json:"asked_at,omitempty"`
-	// AskedBy is the writer of the last heartbeat. Earlier releases omit it.
+	// AskedBy is the writer of the last heartbeat.
 	AskedBy string `json:"asked_by,omitempty"`
 	// Delivered is how far the follower of the last heartbeat has come.
 	Delivered protocol.Cursor `json:"delivered,omitzero"`

@@ -26,7 +26,7 @@ var ErrUnconfirmed = errors.New("could not confirm the login of the session's ba
 var loginEnded = ending{cause: "login_ended", code: protocol.CloseRefusedBase + http.StatusUnauthorized, reason: "login_ended", flush: true}
 
 // joins is the part of connections that only a site with login_path uses. The holder alone has the headers that opened its connection,
-// so a handshake on any node asks it to check them. A node of v0.9.0 drops these fields.
+// so a handshake on any node asks it to check them.
 type joins struct {
 	// Requested counts the checks that handshakes have asked for, and Checked those that the holder has made.
 	Requested int `json:"requested,omitempty"`
@@ -71,7 +71,7 @@ func (s *Session) Join(ctx context.Context, resumes bool) (connected bool, _ err
 			if c.Answered >= asked && c.Generation != 0 {
 				return true, nil
 			}
-		case c.Joins.Requested < request: // the holder is of v0.9.0
+		case c.Joins.Requested < request: // the store has lost the request, as in a failover
 			return false, nil
 		case c.Joins.Checked >= request && c.Joins.Failures > 0:
 			return false, ErrUnconfirmed

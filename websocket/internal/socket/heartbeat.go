@@ -23,7 +23,7 @@ const (
 
 var heartbeatMessage = (&protocol.Envelope{Type: protocol.TypeHeartbeat}).AppendJSON(nil)
 
-// startHeartbeats makes a heartbeat the first message, by which a client distinguishes this node from an older one.
+// startHeartbeats makes a heartbeat the first message, by which a client distinguishes a node from a front door.
 func (c *Conn) startHeartbeats() {
 	c.writer <- struct{}{}
 	c.heartbeat = time.AfterFunc(heartbeatInterval, func() {

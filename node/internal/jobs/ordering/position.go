@@ -28,7 +28,7 @@ type Part struct {
 	Span
 	// First is nil if there is no job. Its ID is zero for a job that is being stored, and all of it for an unconfirmed outcome.
 	First *Position `json:"first,omitempty"`
-	// Holder is the change log that will show when First ends or moves. It is zero for a copy, and from an earlier release.
+	// Holder is the change log that will show when First ends or moves. It is zero for a copy.
 	Holder Cursor `json:"holder,omitzero"`
 	// MayMove means that a job may have just gone to another node.
 	MayMove bool `json:"may_move,omitempty"`

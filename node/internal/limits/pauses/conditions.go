@@ -17,7 +17,7 @@ type Condition struct {
 	At                        int64
 }
 
-// fleetSuffix ends the key of a second record that a command for all regions writes. v0.11.0 passes it on unread.
+// fleetSuffix ends the key of a second record that a command for all regions writes.
 const fleetSuffix = "/for the fleet"
 
 // pausedInFleet reports whether a command for all regions has paused a backend since its last change in this one.

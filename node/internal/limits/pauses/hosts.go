@@ -12,7 +12,7 @@ import (
 )
 
 // Regions share two more kinds of record about a host: one for the fleet, and a copy of each region's own, which a takeover of that
-// region respects. They exchange them each second while one is a pause. Members of an earlier release pass them on unread.
+// region respects. They exchange them each second while one is a pause.
 const (
 	inRegion   = "/in region "
 	allRegions = "*"

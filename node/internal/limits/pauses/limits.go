@@ -12,7 +12,7 @@ import (
 )
 
 // Each command that sets or removes the limits of a host has a record, and a node follows the latest one that covers it. The limits are
-// part of the record's key, because v0.10.0 drops unknown fields. That release stores such a record and passes it on unread.
+// part of the record's key, which is how stores hold them.
 const (
 	limitPrefix = `limit "`
 	limitFormat = "limit %q %q %g %d %d"

@@ -58,7 +58,7 @@ type regionMessage struct {
 	// A request without Servers exchanges Records, and asks for the Views of Hosts. With Paused, the response waits for all members.
 	Records records  `cbor:"5,keyasint,omitempty"`
 	Hosts   []string `cbor:"6,keyasint,omitempty"`
-	// Missing names the members for whose sake the response lacks those Views. v0.11.0 does not send it.
+	// Missing names the members for whose sake the response lacks those Views.
 	Missing []string `cbor:"7,keyasint,omitempty"`
 }
 

@@ -112,7 +112,7 @@ func TestOnlyAValidTimelyResponseGrants(t *testing.T) {
 		want  Amount
 	}{
 		"valid":             {body: valid, want: Amount{0.5, 1}},
-		"older release":     {err: errors.New("status 404")},
+		"failed request":    {err: errors.New("status 404")},
 		"not JSON":          {body: "<html>"},
 		"no grants":         {body: "{}"},
 		"more than a share": {body: `{"grants": [{"shares": 2}]}`},

@@ -102,7 +102,7 @@ func IsHash(text string) bool {
 }
 
 // CutMark removes the ID from the query of a URL and returns it, or returns "" if there is none. An "&" after the ID marks an ordinary
-// request. A node of v0.10.0 would pass a second parameter on to the backend.
+// request.
 func CutMark(u *url.URL) (id string, ordinary bool) {
 	if !strings.Contains(u.RawQuery, markPrefix) {
 		return "", false

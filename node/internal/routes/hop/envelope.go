@@ -7,8 +7,7 @@
 // The job stays with the first node, which also keeps the response for resuming and holds the idempotency key. The other region's
 // job lasts only as long as the hop's connection.
 //
-// Each node reports the Load of its routes in its responses to probes and hops. A node of an older release reports none, and so gets
-// no hop.
+// Each node reports the Load of its routes in its responses to probes and hops.
 //
 // A region keeps some capacity for its own users, so one that is itself overloaded takes no spilled calls. It never
 // passes a call on.

@@ -33,7 +33,7 @@ func (g Regions) PeerIDs() (names []string) {
 // AllAsleep reports whether discovery has found no node of another region.
 func (g Regions) AllAsleep() bool { return g.Router.Responding() != nil && len(g.PeerIDs()) == 0 }
 
-// Post tries the responding nodes of a region in turn, because one may have stopped or may run an earlier release.
+// Post tries the responding nodes of a region in turn, because one may have stopped or may lack the route.
 func (g Regions) Post(ctx context.Context, region, path string, body []byte) (response []byte, err error) {
 	nodes := g.Router.Responding()[region]
 	if len(nodes) == 0 {
@@ -47,7 +47,7 @@ func (g Regions) Post(ctx context.Context, region, path string, body []byte) (re
 	return response, err
 }
 
-// PostTo is Post for one node. The error for a route that its release lacks wraps errors.ErrUnsupported.
+// PostTo is Post for one node. The error for a route that the node lacks wraps errors.ErrUnsupported.
 func (g Regions) PostTo(ctx context.Context, node redirect.Node, path string, body []byte) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, node.URL+path, bytes.NewReader(body))
 	if err != nil {

@@ -42,7 +42,7 @@ func (p Proxies) Trusts(c *Conn, r *http.Request) bool {
 // Visitor returns the user ID of a marked request that has neither a user nor a credential.
 func (p Proxies) Visitor(r *http.Request) string {
 	c := ConnOf(r.Context())
-	if c == nil { // a node of v0.6.0 has forwarded it; later ones name the user
+	if c == nil { // another node has forwarded it
 		return userAt(ParseAddr(ClientIn(r.Header).IP))
 	}
 	if lines := r.Header["X-Forwarded-For"]; lines != nil && p.Trusts(c, r) {
