@@ -47,6 +47,16 @@ func (h History) AfterFailedWebhook(j *Job, s State, at int64, minimum time.Dura
 	return s.keptUntil(max(s.MinExpiry(), at+minimum.Milliseconds()), until)
 }
 
+// Redriven returns the state of a finished job that the job with the given ID reruns. A redrive has no idempotency key,
+// so a job in the history holds its own again for a while. Otherwise a client's retry would run beside the redrive.
+func (s State) Redriven(as ID) State {
+	const hold = 30 * time.Minute
+	if s.RedrivenAs = as; s.HistoryFrom != 0 && !s.Succeeded() {
+		s.KeyUntil = as.Time().Add(hold).UnixMilli()
+	}
+	return s
+}
+
 // mayHaveHistory is false for a call without an idempotency key, and for the jobs that the node itself has created.
 func (j *Job) mayHaveHistory(s State) bool {
 	return !j.Request.Attached && j.InLedger(s)
@@ -66,14 +76,16 @@ func (s State) MinExpiry() int64 { return cmp.Or(s.HistoryFrom, s.ExpiresAt) }
 
 // WithoutHistory returns the state of the same job with only its minimum retention.
 func (s State) WithoutHistory() State {
+	s.KeyUntil = 0
 	return s.WithRetentionOf(State{ExpiresAt: s.MinExpiry()})
 }
 
-// WithRetentionOf returns s with the times until which other is kept and holds its idempotency key.
+// WithRetentionOf returns s with the times until which other is kept and holds its idempotency key. It
+// never lowers KeyUntil.
 func (s State) WithRetentionOf(other State) State {
 	s.ExpiresAt = other.ExpiresAt
 	s.HistoryFrom = other.HistoryFrom
-	s.KeyUntil = other.KeyUntil
+	s.KeyUntil = max(s.KeyUntil, other.KeyUntil)
 	s.KeyLapsed = other.KeyLapsed
 	return s
 }
@@ -94,7 +106,7 @@ func (s State) LatestStatus() int {
 // KeyHold says which requests with a job's idempotency key are duplicates of that job.
 type KeyHold uint8
 
-// A job's hold only weakens, in this order.
+// The holds, from the strongest to none.
 const (
 	KeyHeld           KeyHold = iota // every request is a duplicate
 	KeyHeldForRepeats                // only a request with the same payload is

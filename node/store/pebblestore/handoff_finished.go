@@ -107,8 +107,7 @@ func (s *Store) unexpiredBefore(ctx context.Context, before []byte) (page []expi
 // Import stores copies of finished jobs from another store's Finished, in one step that is on disk when it returns. The
 // ids must be distinct. It returns how many copies were new, or store.ErrFull at once if the disk is full.
 //
-// A copy keeps its expiry and enters neither the webhook queue nor the ledger. It takes its idempotency key unless another
-// job has that key here and does not give way.
+// A copy keeps its expiry and enters neither the webhook queue nor the ledger. It takes its idempotency key as keyclaim.Decide says.
 func (s *Store) Import(ctx context.Context, copies []store.Handed) (int, error) {
 	release, err := s.lockMany(ctx, idsOf(copies), keysOf(copies))
 	if err != nil {

@@ -133,8 +133,7 @@ func (db *database) createCopy(h store.Handed) (job.Entry, error) {
 // Import stores copies of finished jobs from another store's Finished, in one step that is on disk when it returns. It returns how
 // many copies were new, or store.ErrFull at once if the disk is full.
 //
-// A copy keeps its expiry and enters neither the webhook queue nor the ledger. It takes its idempotency key unless another job has
-// that key here and does not give way.
+// A copy keeps its expiry and enters neither the webhook queue nor the ledger. It takes its idempotency key as keyclaim.Decide says.
 func (s *Store) Import(ctx context.Context, copies []store.Handed) (int, error) {
 	return write(ctx, s, true, func(db *database) (added int, err error) {
 		if s.Full() {

@@ -17,6 +17,7 @@ func historyTests() map[string]func(*harness) {
 		"History/a new job reruns the failed one":           newJobRerunsFailedOne,
 		"History/a redelivery does not renew a key":         redeliveryRenewsNoKey,
 		"History/the latest of imported jobs has their key": latestImportHasKey,
+		"History/a newer import takes a key that is held":   newerImportTakesHeldKey,
 		"History/digests follow their jobs":                 digestsFollowJobs,
 		"History/hints hide no match":                       hintsHideNoMatch,
 	}
@@ -100,9 +101,7 @@ func redeliveryRenewsNoKey(h *harness) {
 }
 
 func latestImportHasKey(h *harness) {
-	importer, ok := h.s.(interface {
-		Import(ctx context.Context, copies []store.Handed) (int, error)
-	})
+	importer, ok := h.s.(importer)
 	if !ok {
 		return
 	}
@@ -193,4 +192,23 @@ func hintsHideNoMatch(h *harness) {
 			}
 		}
 	}
+}
+
+// A node was away while its job was deleted and submitted again.
+func newerImportTakesHeldKey(h *harness) {
+	importer, ok := h.s.(importer)
+	if !ok {
+		return
+	}
+	deleted := h.endedWith(200, key("payment"))
+	s := h.get(deleted.ID)
+	s.Job = h.job(key("payment"))
+	_, err := importer.Import(h.ctx, []store.Handed{{Job: s.Job, State: s.State, Webhook: s.Webhook}})
+	h.ok(err)
+	h.ok(h.s.(store.Deleter).Delete(h.ctx, []job.ID{deleted.ID}))
+	h.equal(h.duplicateOf(key("payment")), s.Job.ID)
+}
+
+type importer interface {
+	Import(ctx context.Context, copies []store.Handed) (int, error)
 }

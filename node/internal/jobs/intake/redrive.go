@@ -54,8 +54,7 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 	got, err := in.accept(ctx, Submission{Request: &request}, id)
 	if err == nil && in.Record != nil {
 		// The new job runs even if this write fails. The only effect is that a redrive by filter may rerun the old job once more.
-		old.State.RedrivenAs = got.ID
-		_ = in.Record(context.WithoutCancel(ctx), id, old.State)
+		_ = in.Record(context.WithoutCancel(ctx), id, old.State.Redriven(got.ID))
 	}
 	return got, err
 }

@@ -164,6 +164,7 @@ func (g *Guard) MakeRoom() bool {
 
 // Run makes room until ctx ends, and returns nil.
 func (g *Guard) Run(ctx context.Context) error {
+	chans.Notify(g.wake) // until the first count, the history counts against the limit
 	for {
 		poll := idlePoll
 		if g.History.Jobs() > 0 { // admission does not count it, and so asks for no room in time

@@ -19,6 +19,8 @@ func Decide(in, holder job.Snapshot) (_ store.Verdict, takes bool) {
 		return store.Adopted, true
 	case !claimed || in.GivesWayTo(holder):
 		return store.Adopted, false
+	case finished(in) && finished(holder): // the older one may have been deleted while this node was away
+		return store.Adopted, isOlder(holder.Job.ID, in.Job.ID)
 	default:
 		return store.Taken, false
 	}
@@ -35,6 +37,10 @@ func blocks(s, other job.Snapshot) bool {
 func Reruns(holder, id job.ID, earlier job.Snapshot) bool {
 	return isOlder(id, holder) && earlier.KeyHold(time.Now().UnixMilli()) == job.KeyFree &&
 		!earlier.State.Succeeded() && earlier.State.RedrivenAs.IsZero()
+}
+
+func finished(s job.Snapshot) bool {
+	return store.Handed{State: s.State, Webhook: s.Webhook}.Finished()
 }
 
 func isOlder(a, b job.ID) bool { return bytes.Compare(a[:], b[:]) < 0 }
