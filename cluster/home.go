@@ -37,16 +37,6 @@ func (o *Owners) Home(key string) (Owner, error) {
 	return f.owner(home), nil
 }
 
-// OtherHomes returns the members other than this node, whatever their state, in the order of their claim to be a key's Home.
-func (o *Owners) OtherHomes(key string) []Member {
-	f := o.candidates.get()
-	members := slices.DeleteFunc(slices.Clone(f.members), func(m Member) bool { return f.owner(m).Local })
-	for i := range members {
-		members[i].State = Active
-	}
-	return Rank(members, key)
-}
-
 // SignHop marks a request without a body as forwarded to a member, and signs it. It is for requests that the forwarder cannot
 // send itself, such as a protocol upgrade.
 func (f *Forwarder) SignHop(r *http.Request, to Member) {
