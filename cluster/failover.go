@@ -29,8 +29,6 @@ type forwarding struct {
 	refreshed bool
 	// ownSends counts the sends of a request whose context has no count.
 	ownSends sends.Count
-	// older is the ID of a member that may have the item but lacks the route of Call.Feature.
-	older string
 	// unserved is true if the owner cannot take a transparent request, so this node must serve the request.
 	unserved bool
 }
@@ -73,17 +71,10 @@ func (t *forwarding) toOwner(m Member) int {
 		}
 		return 0
 	}
-	if t.lacksRoute(resp) {
-		resp.discard()
-		return t.writeOlderRelease(m.ID)
-	}
-	if t.unsupported(resp) {
-		resp.discard()
-		return t.writeOlderOwner(m)
-	}
-	// A relayed 404 or 413 has an OwnerHeader. One without it comes from an older build or from a node with another configuration.
+	// A relayed 404 or 413 has an OwnerHeader. One without it comes from a node with another configuration, as does the
+	// 400 of a node that has WebSockets off.
 	unserved := resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusRequestEntityTooLarge ||
-		resp.StatusCode == http.StatusBadRequest && httpcopy.IsWebSocket(t.call.Header) // an older build rejects the upgrade
+		resp.StatusCode == http.StatusBadRequest && httpcopy.IsWebSocket(t.call.Header)
 	if t.call.Transparent && unserved && resp.Header.Get(OwnerHeader) == "" {
 		resp.discard()
 		t.unserved = true
@@ -105,9 +96,6 @@ func (t *forwarding) toHolder(m Member) int {
 			return 0
 		}
 		return t.failed(m, err)
-	}
-	if t.lacksRoute(resp) && t.older == "" {
-		t.older = m.ID
 	}
 	if resp.StatusCode == http.StatusNotFound {
 		resp.discard()

@@ -92,12 +92,6 @@ type Call struct {
 	Skip func(id string) bool
 	// ExtraWait is added to ForwarderConfig.AnswerTimeout for this request.
 	ExtraWait time.Duration
-	// Feature names what the request's route does, if an older release lacks that route. The client then gets a 503 that names the
-	// older node, instead of that node's 404.
-	Feature string
-	// Unsupported is a part of the 400 with which an owner of an older release rejects this request, or empty. The request is
-	// valid, so the client gets a 503 instead of that response.
-	Unsupported string
 	// Transparent marks a request that the owner passes on to a third party. The Forwarder adds no Accept-Encoding and no
 	// User-Agent, and without an Idempotency-Key resends only a GET or HEAD. ToOwner returns 0 if the owner does not serve
 	// the request's path, or if the request has no Idempotency-Key and half of the waiting limits are in use. The error field of
@@ -247,9 +241,6 @@ func (f *Forwarder) ToHolder(w http.ResponseWriter, r *http.Request, c Call, lik
 		if status := t.toHolder(m); status != 0 {
 			return status
 		}
-	}
-	if t.older != "" {
-		return t.writeOlderRelease(t.older)
 	}
 	if likely != nil {
 		former := set.departedHolders(c.Since, f.Owners.candidates.grace, likely)

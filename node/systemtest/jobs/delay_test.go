@@ -9,7 +9,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 	"github.com/aquifer-fleet/aquifer/node/systemtest/internal/fixture"
@@ -132,30 +131,6 @@ func TestDelayedJobIsForwardedAndHandedOff(t *testing.T) {
 		}
 		if j := r.Settled(id); j.Attempts[0].StartedAt < due.UnixMilli() || r.Calls() != before+1 {
 			t.Errorf("the job was due at %d: %+v", due.UnixMilli(), j)
-		}
-	})
-}
-
-// The simulated peer responds as the mux of a release without delays and cancellations does.
-func TestOlderOwnerGetsNoDelayedJobAndNoCancelIsLost(t *testing.T) {
-	fixture.Pair(t, func(t *testing.T, r *fixture.Cluster, tenant string) {
-		r.Node = r.Nodes[1]
-		id := r.Settled(r.Submit(fixture.User(tenant))).JobID
-		r.Nodes[0].Kill(nodetest.ProcessDeath)
-		older := r.Add(nodetest.NewServer(r.Nodes[0].Machine, "80"))
-		older.Reply(nodetest.Status(http.StatusNotFound).With("Content-Type", "text/plain; charset=utf-8").Body("404 page not found\n"))
-
-		_, err := r.Node.Client().Submit(t.Context(), r.Submission(fixture.User(tenant), fixture.DelayedBy(time.Hour)))
-		if !fault.Is(err, fault.Unavailable) || !strings.Contains(err.Error(), "older release") {
-			t.Errorf("a delayed job: %v", err)
-		}
-		if _, err := r.Node.Client().Cancel(t.Context(), id); !fault.Is(err, fault.Unavailable) || !strings.Contains(err.Error(), "older release") {
-			t.Errorf("a cancellation: %v", err)
-		}
-		for _, q := range older.Requests() {
-			if q.Path == "/jobs" {
-				t.Errorf("the older node got %s", q.Body)
-			}
 		}
 	})
 }

@@ -147,33 +147,6 @@ func TestFilterDropsAWebhookPastAFinishedCopyOfItsJob(t *testing.T) {
 	})
 }
 
-func TestOlderNodeNeverConfirmsAChangeOfWebhooks(t *testing.T) {
-	fixture.Pair(t, func(t *testing.T, r *fixture.Cluster, tenant string) {
-		id := r.Settled(r.Submit(fixture.User(tenant))).JobID
-		r.Nodes[0].Kill(nodetest.ProcessDeath)
-		r.Add(nodetest.NewServer(r.Nodes[0].Machine, "80")).Answer(func(q nodetest.Request) nodetest.Reply {
-			switch {
-			case strings.Contains(q.Path, "receiver="):
-				return nodetest.Status(http.StatusBadRequest)
-			case strings.HasPrefix(q.Path, "/jobs") && !strings.Contains(q.Path, "/webhook/cancel"):
-				return nodetest.Status(http.StatusOK).With("Content-Type", "application/json").Body(`{"jobs":[]}`)
-			}
-			return nodetest.Status(http.StatusNotFound).With("Content-Type", "text/plain")
-		})
-		c, pending := r.Nodes[1].Client(), client.Query{UserID: tenant, Webhook: job.WebhookPending}
-		_, dropErr := untilFailure(c.CancelMatching(t.Context(), pending))
-		_, redriveErr := untilFailure(c.RedriveWebhooks(t.Context(), pending, nil))
-		for i, err := range []error{
-			dropErr, redriveErr, c.CancelWebhook(t.Context(), id), c.RedriveWebhookWith(t.Context(), id, freshToken()),
-			r.Nodes[0].Client().RedriveWebhookWith(t.Context(), id, freshToken()),
-		} {
-			if err == nil || !strings.Contains(err.Error(), "older release") {
-				t.Errorf("call %d: %v", i, err)
-			}
-		}
-	})
-}
-
 func TestUserTokenChangesOnlyItsOwnWebhooks(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		s.Receiver.Reply(inMaintenance())

@@ -70,32 +70,6 @@ func TestWebhookHeadersAreForwardedHandedOffAndReplaced(t *testing.T) {
 	})
 }
 
-func TestOlderNodeGetsNoHeadersThatItWouldDrop(t *testing.T) {
-	fixture.Pair(t, func(t *testing.T, r *fixture.Cluster, tenant string) {
-		r.Node = r.Nodes[1]
-		id := r.Settled(r.Submit(fixture.User(tenant))).JobID
-		r.Nodes[0].Kill(nodetest.ProcessDeath)
-		older := r.Add(nodetest.NewServer(r.Nodes[0].Machine, "80"))
-		older.Answer(func(q nodetest.Request) nodetest.Reply {
-			if q.Method == http.MethodPost && !strings.HasPrefix(q.Path, "/internal/") {
-				t.Errorf("the older node got POST %s", q.Path)
-			}
-			return nodetest.Status(http.StatusNotFound).With("Content-Type", "text/plain; charset=utf-8")
-		})
-		c, sub := r.Node.Client(), r.Submission(fixture.User(tenant), webhookHeader("Authorization", "x"))
-		_, submitErr := c.Submit(t.Context(), sub)
-		_, redriveErr := c.RedriveWith(t.Context(), id, client.HeaderChanges{Headers: sub.WebhookHeaders})
-		for _, err := range []error{submitErr, redriveErr} {
-			if !fault.Is(err, fault.Unavailable) || !strings.Contains(err.Error(), "older release") {
-				t.Errorf("got %v", err)
-			}
-		}
-		if got := r.CallWith(fixture.CallOf(sub)); got.Status != http.StatusServiceUnavailable {
-			t.Errorf("/proxy responded with %d %s", got.Status, got.Body)
-		}
-	})
-}
-
 func TestHeadersReachAnotherRegion(t *testing.T) {
 	fixture.InRegions(t, fixture.ThreeRegions(), nil, func(t *testing.T, g *fixture.Regional) {
 		g.Respond(nodetest.Status(503), "ord")

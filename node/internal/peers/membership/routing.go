@@ -7,7 +7,6 @@ import (
 	"errors"
 	"net/http"
 	"path"
-	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -54,18 +53,6 @@ func (c *Cluster) OwnerOfJob(ctx context.Context, j *job.Job, skip []string) (st
 func (c *Cluster) ToOwner(w http.ResponseWriter, r *http.Request, q *job.Request, body []byte) int {
 	call := cluster.Call{Key: routingKey(q.Key()), Body: bytes.Clone(body), Header: cluster.Carried(r.Header)}
 	call.Decline = c.cfg.PassesOn(r.Context(), q)
-	if q.PoolID != "" {
-		call.Unsupported = "pool_id is not available"
-	}
-	if q.HasDelay() {
-		call.Feature = "delayed jobs"
-	}
-	if len(q.WebhookHeaders) > 0 {
-		call.Feature = "webhook_headers"
-	}
-	if q.Ordered() {
-		call.Feature = "order_key"
-	}
 	if path.Base(r.URL.Path) == "proxy" {
 		call.ExtraWait = c.cfg.RedirectWait
 	}
@@ -84,16 +71,10 @@ func (c *Cluster) ToHolder(w http.ResponseWriter, r *http.Request, id job.ID) in
 	call := cluster.Call{Header: cluster.Carried(r.Header), Since: id.Time()}
 	call.Skip = func(member string) bool { return c.cfg.Census.Lacks(member, id) }
 	switch path.Base(r.URL.Path) {
-	case "cancel":
-		call.Feature = "cancellation"
-		if strings.HasSuffix(r.URL.Path, "/webhook/cancel") {
-			call.Feature = "dropping a webhook"
-		}
+	case "redrive":
+		call.Body = cluster.ReplayableBody(r)
 	case "response":
-		call.Feature, call.ExtraWait = "resumable responses", relay.MaxWait
-	}
-	if strings.HasPrefix(r.URL.Path, apiwire.HeadersPrefix) {
-		call.Feature, call.Body = "a redrive with headers", cluster.ReplayableBody(r)
+		call.ExtraWait = relay.MaxWait
 	}
 	return c.forwarder.ToHolder(w, r, call, func(member string) bool { return job.TagOf(member) == id.NodeTag() })
 }

@@ -18,7 +18,7 @@ func (c *Cluster) SessionOwnerID(session string) string {
 
 // ToTranscriptHolder is like ToHolder for a request about a transcript. The member with the ID first is tried first.
 func (c *Cluster) ToTranscriptHolder(w http.ResponseWriter, r *http.Request, first string) int {
-	call := cluster.Call{Header: cluster.Carried(r.Header), Feature: "transcript export"}
+	call := cluster.Call{Header: cluster.Carried(r.Header)}
 	return c.forwarder.ToHolder(w, r, call, func(member string) bool { return member == first })
 }
 
