@@ -7,10 +7,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// DelayedPath is where a node forwards a job that has a delay. The route is otherwise the same as POST /jobs. A node of a release
-// without delays has no such route, whereas at POST /jobs that node would ignore the delay and run the job immediately.
-const DelayedPath = "/internal/jobs/delayed"
-
 // forDelay is the waiting.for of a job that waits for its execute_after.
 const forDelay = "delay"
 

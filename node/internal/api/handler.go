@@ -8,7 +8,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
-	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -104,17 +103,11 @@ func (h *handler) probeRoutes() []mux.Route {
 
 // peerRoutes returns the routes that only other nodes use.
 func (h *handler) peerRoutes() []mux.Route {
-	return []mux.Route{
-		h.declare("POST "+orderedPath, mux.Peer, h.submit),
+	return append(h.v0120Routes(),
 		h.declare("POST "+chunkPath, mux.Peer, h.batchChunk),
-		h.declare("POST "+DelayedPath, mux.Peer, h.submit),
-		h.declare("POST "+apiwire.HeadersPrefix+"/jobs", mux.Peer, h.submit),
-		h.declare("POST "+apiwire.HeadersPrefix+"/proxy", mux.Peer, h.proxy),
-		h.declare("POST "+apiwire.HeadersPrefix+"/jobs/{id}/redrive", mux.Peer, h.redrive),
-		h.declare("POST "+apiwire.HeadersPrefix+"/jobs/{id}/webhook/redrive", mux.Peer, h.redeliver),
 		h.declare("GET "+redrivenPath, mux.Peer, h.redriven),
-		{Pattern: "POST " + deletePath, Access: mux.Peer, Handler: http.HandlerFunc(h.deleteForPeer)},
-	}
+		mux.Route{Pattern: "POST " + deletePath, Access: mux.Peer, Handler: http.HandlerFunc(h.deleteForPeer)},
+	)
 }
 
 // optionalRoutes returns the routes of the parts that Config may lack.

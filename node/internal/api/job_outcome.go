@@ -52,3 +52,11 @@ func cursorAt(id job.ID) job.ID {
 	}
 	return id
 }
+
+// withPath returns a copy of r with another path.
+func withPath(r *http.Request, path string) *http.Request {
+	r = r.Clone(r.Context())
+	r.URL.Path = path
+	r.URL.RawPath = ""
+	return r
+}

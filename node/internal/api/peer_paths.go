@@ -5,37 +5,32 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
-	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 )
 
-// orderedPath is where a node forwards a job that has an order key. A release without order keys has no such route, whereas at the
-// other paths it would run the job out of order.
-const orderedPath = apiwire.HeadersPrefix + "/jobs/ordered"
+// v0.12.0 forwards a job with a delay, an order key or webhook_headers, and a redrive with headers, at paths of their
+// own. This release forwards them at their public paths, so this file can go with the support for v0.12.0.
+const (
+	delayedPath = "/internal/jobs/delayed"
+	orderedPath = apiwire.HeadersPrefix + "/jobs/ordered"
+)
 
-// forPeer returns the request with which a job goes to another node or region.
-func forPeer(r *http.Request, q *job.Request) *http.Request {
-	switch {
-	case q.Ordered():
-		return withPath(r, orderedPath)
-	case len(q.WebhookHeaders) > 0:
-		return withPath(r, apiwire.HeadersPrefix+publicPath(r))
-	case q.HasDelay():
-		return withPath(r, DelayedPath)
-	default:
-		return r
+// v0120Routes returns the routes that only v0.12.0 uses.
+func (h *handler) v0120Routes() []mux.Route {
+	return []mux.Route{
+		h.declare("POST "+orderedPath, mux.Peer, h.submit),
+		h.declare("POST "+delayedPath, mux.Peer, h.submit),
+		h.declare("POST "+apiwire.HeadersPrefix+"/jobs", mux.Peer, h.submit),
+		h.declare("POST "+apiwire.HeadersPrefix+"/proxy", mux.Peer, h.proxy),
+		h.declare("POST "+apiwire.HeadersPrefix+"/jobs/{id}/redrive", mux.Peer, h.redrive),
+		h.declare("POST "+apiwire.HeadersPrefix+"/jobs/{id}/webhook/redrive", mux.Peer, h.redeliver),
 	}
 }
 
-// publicPath returns the path at which the client has sent a request that a peer may have forwarded.
+// publicPath returns the path at which the client has sent a request that v0.12.0 may have forwarded.
 func publicPath(r *http.Request) string {
-	if r.URL.Path == DelayedPath || r.URL.Path == orderedPath {
+	if r.URL.Path == delayedPath || r.URL.Path == orderedPath {
 		return "/jobs"
 	}
 	return strings.TrimPrefix(r.URL.Path, apiwire.HeadersPrefix)
-}
-
-func withPath(r *http.Request, path string) *http.Request {
-	r = r.Clone(r.Context())
-	r.URL.Path, r.URL.RawPath = path, ""
-	return r
 }

@@ -77,7 +77,7 @@ func (h *handler) routeInRegions(
 		if region != "" && bulk.TicketOf(ctx).Enter(bulk.Enqueue) != nil { // the other region takes jobs in the order of their arrival
 			return nil, h.fail(w, r, bulk.ErrHeld)
 		}
-		remote, err = h.Regions.Route(w, forPeer(r, s.Request), redirect.Job{
+		remote, err = h.Regions.Route(w, r, redirect.Job{
 			Body: body, Key: key.Name, KeyHash: key.Hash(), Target: job.TargetOf(s.Request.URL), Idempotent: s.Request.Idempotent(), Region: region,
 		}, func() bool { return local(ctx) })
 	}
@@ -102,7 +102,7 @@ func (h *handler) receive(w http.ResponseWriter, r *http.Request, body *[]byte) 
 // forward returns 0 if this node must accept a job. Otherwise it forwards the request to the owner or rejects it, and returns the status.
 func (h *handler) forward(w http.ResponseWriter, r *http.Request, q *job.Request, body []byte) int {
 	if h.Cluster != nil {
-		if status := h.Cluster.ToOwner(w, forPeer(r, q), q, body); status != 0 {
+		if status := h.Cluster.ToOwner(w, r, q, body); status != 0 {
 			return status
 		}
 	}

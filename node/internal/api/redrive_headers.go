@@ -9,7 +9,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
-	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -79,7 +78,7 @@ func (d redriveRequest) forPeer(r *http.Request) *http.Request {
 	if d.changes.Empty() {
 		return r
 	}
-	r = withPath(r, apiwire.HeadersPrefix+publicPath(r))
+	r = r.Clone(r.Context())
 	r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(d.raw)), nil }
 	return r
 }

@@ -16,8 +16,7 @@ type Owner struct {
 	Local   bool   `json:"local"`   // the owner is the node that served this request
 }
 
-// HeadersPrefix precedes the path of a request that a node forwards if the request has webhook_headers, or is a redrive that
-// replaces headers. A node of a release without those has no such routes, whereas at the usual path it would drop the headers.
+// HeadersPrefix precedes the path at which v0.12.0 forwards a job with webhook_headers, or a redrive with headers.
 const HeadersPrefix = "/internal/headers"
 
 // Registration is the body of POST /pools/{pool}/members.
