@@ -183,7 +183,6 @@ func (w *reportWiring) checks(ctx context.Context) diagnosis.Checks {
 		}
 	}
 	c.DownHosts = w.jobs.targets.DownHosts(self.ID)
-	c.Outages = diagnosis.DescribeOutages(c.DownHosts)
 	c.Conditions = w.conditions(ctx)
 	c.Tokens = new(w.cfg.Auth.enabled())
 	c.StoreFull = w.storage.overLimit()

@@ -3,8 +3,6 @@ package console_test
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -126,29 +124,6 @@ func TestTheOverviewAgreesWithStatusAtEachScope(t *testing.T) {
 	ams[1].stop()
 	p.inspect("fleet-incomplete", "#/", "No data from ams-2", "Overview of 3 nodes")
 	p.waitFor(`!/-\d/.test(document.querySelector(".tiles").innerText)`) // the sums have fallen, and give no rate
-}
-
-// A region of v0.11.0 adds up its backlog, but neither its counters nor its history.
-func TestTheOverviewSaysWhatAnEarlierReleaseDoesNotReport(t *testing.T) {
-	t.Parallel()
-	iad := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, ok := map[string]string{
-			"/ready":         `{"status":"ready"}`,
-			"/stats":         `{"started_at":1,"accepted":900,"backlog":70,"scope":"region","nodes":2}`,
-			"/stats/history": `{"samples":[{"started_at":1,"accepted":900,"backlog":30}]}`,
-			"/targets":       `{"targets":[],"scope":"region","nodes":2}`,
-		}[r.URL.Path]
-		if !ok {
-			w.WriteHeader(http.StatusNotFound)
-		}
-		fmt.Fprint(w, body)
-	}))
-	t.Cleanup(iad.Close)
-	n := startNode(t, "AQUIFER_REGION=ord", "AQUIFER_REGIONS=iad="+iad.URL)
-	p := openConsole(n, "")
-	p.press("[role=switch]")
-	p.see("Overview of 3 nodes", "They lack the history of region iad.", "lack a region that runs an earlier release")
-	p.waitFor(tile("Backlog") + `.startsWith("70") && ` + tile("Accepted") + `.includes("\n0 since start")`)
 }
 
 func TestTheBadgeOfAPartlyPausedTargetFitsAPhone(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// fakeRegion is a ready node of another region. It responds to a request for its region's report with nodes, or, as an older release
-// does, with 404 if nodes is nil.
+// fakeRegion is a ready node of another region. It responds to a request for its region's report with nodes,
+// or with 404 if nodes is nil.
 func fakeRegion(t *testing.T, nodes func() string) *httptest.Server {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -50,7 +50,7 @@ func TestRegionsPageDrawsFailuresAndTraffic(t *testing.T) {
 	n := startNode(t, "AQUIFER_REGION=ord", "AQUIFER_REGIONS=iad="+iad.URL+",ams="+fakeRegion(t, nil).URL+",syd="+gone.URL)
 	p := openConsole(n, "")
 	p.inspect("regions-failures", "#/regions",
-		"No backend of /via/chat is healthy", "100 calls/s to ord", "This region runs an older release", "0 of 1 node live", "Region syd is lost")
+		"No backend of /via/chat is healthy", "100 calls/s to ord", "the response had status 404", "0 of 1 node live", "Region syd is lost")
 	p.waitFor(`document.querySelector('[data-key="flow iad ord"]')?.textContent === "100 calls/s"`)
 	p.waitFor(`document.querySelector('svg.fleet').ariaLabel === "ams: live, iad: backends down, ord: live, syd: down"`)
 

@@ -44,7 +44,7 @@ func (j *batchJob) originalIn(jobs []*batchJob) *batchJob {
 }
 
 // submitChunk submits a chunk at its owner, which may leave the last jobs without a result. It returns false if the jobs must be sent
-// singly, as to a release without chunkPath.
+// singly, because the owner has rejected the chunk as a whole.
 func (h *handler) submitChunk(r *http.Request, chunk []*batchJob) bool {
 	if j := chunk[0]; len(chunk) == 1 {
 		if status := h.forward(j.w, j.r, j.Request, j.body); status != 0 {

@@ -180,7 +180,7 @@ func (h *handler) changeInRegion(r *http.Request, c change, region, cursor strin
 			params.Set(name, c.filter.params.Get(name)) // as a host
 		}
 	}
-	params.Set("scope", scopeCluster)
+	params.Set("scope", string(fanout.Region))
 	params.Set("cursor", cursor)
 	if user := c.filter.query.UserID; user != "" { // it may come from the token
 		params.Set("user_id", user)

@@ -91,7 +91,7 @@ func deleteAtPeer(
 	got, err := exchange.Send(ctx, peers, id, deletePath, q)
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
-		err = errOlderRelease // v0.12.0
+		err = errOlderRelease
 	case got.Failure != "":
 		err = fmt.Errorf("%w: %s", errRejected, got.Failure)
 	}

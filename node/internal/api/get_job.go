@@ -46,8 +46,8 @@ type summary struct {
 
 	RetriesFromTarget bool `json:"retries_from_target,omitzero"` // MaxRetries is that of the target's entry
 
-	Progress progress.View `json:"progress,omitzero"` // absent for a job at a node of an earlier release
-	Region   string        `json:"region,omitzero"`   // of the node that has the job; only in lists
+	Progress progress.View `json:"progress,omitzero"`
+	Region   string        `json:"region,omitzero"` // of the node that has the job; only in lists
 }
 
 // detail is the JSON form of a job in GET /jobs/{id}.

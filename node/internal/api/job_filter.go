@@ -20,14 +20,10 @@ const (
 	maxLimit     = 200
 )
 
-// The values of the parameter scope. Peers get scopeCluster for fanout.Region, because earlier releases know only that name.
-const (
-	scopeNode    = "node"
-	scopeCluster = "cluster"
-)
+// scopeNode is a value of the parameter scope.
+const scopeNode = string(fanout.Node)
 
-// anyReceiver selects the jobs that have a webhook. A filter that changes pending webhooks always has a receiver. A peer whose release
-// cannot change them rejects that parameter, and is reported as skipped.
+// anyReceiver selects the jobs that have a webhook. A filter that changes pending webhooks always has a receiver.
 const anyReceiver = "*"
 
 // minUnixMS separates Unix milliseconds from Unix seconds. It is in 1973 as the former and in the year 5138 as the latter.
@@ -104,11 +100,6 @@ func (h *handler) filterOf(params url.Values, limit int, scope fanout.Scope) (f 
 	}
 	f.params = maps.Clone(params)
 	f.params.Del("scope")
-	for name, host := range map[string]string{"target": f.query.Target, "receiver": f.receiver} {
-		if host != "" {
-			f.params.Set(name, host) // v0.10.0 takes no URL
-		}
-	}
 	f.params.Set("limit", strconv.Itoa(f.query.Limit))
 	return f, nil
 }

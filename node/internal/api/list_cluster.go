@@ -45,10 +45,10 @@ func (h *handler) selectInScope(ctx context.Context, f jobFilter) (selection, er
 		Scope: f.scope, Timeout: peerListTimeout, Results: f.wantsFinished(),
 		Self: func(ctx context.Context) (selection, error) { return h.selectLocal(ctx, f) },
 		Member: func(ctx context.Context, id string) (selection, error) {
-			return selectAtPeer(ctx, h.Cluster, id, h.Region, path)
+			return selectAtPeer(ctx, h.Cluster, id, path)
 		},
 		Region: func(ctx context.Context, name string) (selection, error) {
-			return selectAtPeer(ctx, h.otherRegions(), name, name, path+"&scope="+scopeCluster)
+			return selectAtPeer(ctx, h.otherRegions(), name, path+"&scope=region")
 		},
 	})
 	found := mergePages(result.All(), f.query.Limit)
@@ -57,8 +57,8 @@ func (h *handler) selectInScope(ctx context.Context, f jobFilter) (selection, er
 	return found, err
 }
 
-// selectAtPeer gets a page from a member or a region. It labels the jobs with region, which v0.11.0 does not send.
-func selectAtPeer(ctx context.Context, peers getter, id, region, path string) (found selection, err error) {
+// selectAtPeer gets a page from a member or a region.
+func selectAtPeer(ctx context.Context, peers getter, id, path string) (found selection, err error) {
 	got, err := getJSON[peerPage](peers, path)(ctx, id)
 	if err != nil {
 		return found, err
@@ -69,7 +69,6 @@ func selectAtPeer(ctx context.Context, peers getter, id, region, path string) (f
 		if err != nil {
 			return found, err
 		}
-		s.Region = region
 		found.jobs = append(found.jobs, selected{jobID, s})
 	}
 	if got.NextCursor != "" {

@@ -44,7 +44,7 @@ func (h *handler) withMovedJobs(ctx context.Context, f jobFilter, own selection)
 		return own
 	}
 	f.params = maps.Clone(f.params)
-	f.params.Set("scope", scopeCluster)
+	f.params.Set("scope", string(fanout.Region))
 	f.params.Set("limit", strconv.Itoa(maxLimit))
 	if f.query.Before.IsZero() || f.query.Before.Time().After(acceptedBefore) {
 		var first job.ID
@@ -62,7 +62,7 @@ func (h *handler) withMovedJobs(ctx context.Context, f jobFilter, own selection)
 }
 
 func (h *handler) selectMovedTo(ctx context.Context, region string, f jobFilter) selection {
-	found, err := selectAtPeer(ctx, h.otherRegions(), region, region, "/jobs?"+f.params.Encode())
+	found, err := selectAtPeer(ctx, h.otherRegions(), region, "/jobs?"+f.params.Encode())
 	ours, theirs := h.Failover.Tags(region)
 	found.jobs = slices.DeleteFunc(found.jobs, func(j selected) bool {
 		tag := j.id.NodeTag()

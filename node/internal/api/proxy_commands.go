@@ -8,7 +8,7 @@ import (
 )
 
 // untrustedWriter sends the response of a target that the client has chosen. It drops the headers that make a proxy in front of the node
-// fetch something else, such as a private application. As a writer, it also covers what an older node relays through this one.
+// fetch something else, such as a private application. As a writer, it also covers what this node relays for another.
 type untrustedWriter struct{ http.ResponseWriter }
 
 // Unwrap is for http.ResponseController.

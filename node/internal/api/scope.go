@@ -22,10 +22,10 @@ const (
 )
 
 var (
-	// errOlderRelease is why a peer rejects a valid request. Every release rejects a parameter that it does not know, so no node applies
-	// only a part of a filter.
-	errOlderRelease = errors.New("it runs an older release, which does not support this request")
-	errRejected     = errors.New("it has rejected the request")
+	errOlderRelease = errors.New("it runs v0.12.0, which cannot delete jobs")
+	// errRejected is the error of a peer that responds, but does not serve a request. A node rejects a parameter that it
+	// does not know, so none applies only a part of a filter.
+	errRejected = errors.New("it has rejected the request")
 )
 
 // getter reaches the other members, or the other regions.
@@ -42,7 +42,7 @@ func getJSON[T any](peers getter, path string) func(ctx context.Context, id stri
 			case http.StatusOK:
 				return json.UnmarshalRead(io.LimitReader(body, maxPeerPageBytes), &got)
 			case http.StatusBadRequest:
-				return errOlderRelease
+				return errRejected
 			default:
 				return fmt.Errorf("it responded with status %d", status)
 			}
@@ -66,16 +66,9 @@ func (c coverage) nodes() int { return c.Nodes }
 
 // gather gets a report from the other nodes in a scope, and returns them after this node's own. path must have a question mark.
 func gather[T interface{ nodes() int }](ctx context.Context, h *handler, scope fanout.Scope, path string, own T) ([]T, coverage, []string) {
-	fromRegion := getJSON[T](h.otherRegions(), path+"&scope=region")
 	result, _ := fanout.Ask(ctx, h.Peers, fanout.Request[T]{
 		Scope: scope, Timeout: reportTimeout, Member: getJSON[T](h.Cluster, path),
-		Region: func(ctx context.Context, name string) (T, error) {
-			report, err := fromRegion(ctx, name)
-			if err == nil && report.nodes() == 0 { // it has ignored the scope, and reported only one node
-				err = errOlderRelease
-			}
-			return report, err
-		},
+		Region: getJSON[T](h.otherRegions(), path+"&scope=region"),
 	})
 	result.Self = own
 	reports, covered := result.All(), coverage{Scope: scope, Region: h.Region, LeftOut: h.Peers.LeftOut(scope)}

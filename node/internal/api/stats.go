@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -47,28 +48,10 @@ func (s *Stats) add(other Stats) {
 type statsReport struct {
 	Stats
 	// Sums has every total added up, and is present with a scope. Its StartedAt is that of the latest start.
-	Sums         *statsSums `json:"sums,omitzero"`
-	MissingNodes []string   `json:"missing_nodes,omitempty"`
+	// Two sums give a rate only if they cover the same processes.
+	Sums         *Stats   `json:"sums,omitzero"`
+	MissingNodes []string `json:"missing_nodes,omitempty"`
 	coverage
-}
-
-// statsSums adds up the nodes that have reported. Two of them give a rate only if they cover the same processes.
-type statsSums struct {
-	Stats
-	// Partial is set if the sums lack a region that has reported, because it runs an earlier release.
-	Partial bool `json:"partial,omitzero"`
-}
-
-// addReport adds a member or a region.
-func (s *statsSums) addReport(report statsReport) {
-	switch {
-	case report.Sums != nil:
-		s.add(report.Sums.Stats)
-	case report.Nodes > 1:
-		s.Partial = true
-	default:
-		s.add(report.Stats)
-	}
 }
 
 // stats serves GET /stats.
@@ -82,9 +65,9 @@ func (h *handler) stats(w http.ResponseWriter, r *http.Request) int {
 	if scope != "" {
 		var parts []statsReport
 		parts, s.coverage, s.MissingNodes = gather(r.Context(), h, scope, "/stats?", s)
-		s.Sums = &statsSums{Stats: s.Stats}
+		s.Sums = new(s.Stats)
 		for _, p := range parts[1:] {
-			s.Sums.addReport(p)
+			s.Sums.add(*cmp.Or(p.Sums, &p.Stats)) // only a region has sums
 			s.Backlog, s.Delayed, s.InFlight = s.Backlog+p.Backlog, s.Delayed+p.Delayed, s.InFlight+p.InFlight
 			s.PendingWebhooks, s.MissingNodes = s.PendingWebhooks+p.PendingWebhooks, append(s.MissingNodes, p.MissingNodes...)
 		}

@@ -46,7 +46,7 @@ func (h lookup) stream(w http.ResponseWriter, r *http.Request) int {
 		return h.forwardJobLookup(w, r, id, err)
 	}
 	if observe {
-		w.Header().Set("X-Aqueduct-Observe", "true") // an older node ignores the parameter
+		w.Header().Set("X-Aqueduct-Observe", "true")
 	}
 	lastID := r.Header.Get("Last-Event-ID")
 	if at := events.CursorAt(s); at.Ended && lastID == strconv.Itoa(at.Seq) {

@@ -59,7 +59,7 @@ func (h *handler) confineJob(q *job.Request) error {
 	return nil
 }
 
-// countRedrivenCall inspects a route's call again if it would not count: v0.10.0 has copied it, or another region has sent it.
+// countRedrivenCall inspects a route's call again if it would not count: v0.10.0 has stored its copy, or another region has sent it.
 func (h *handler) countRedrivenCall(q *job.Request) {
 	if q.Call == nil || q.Call.Crossed {
 		j := job.Job{Request: *q}
@@ -72,7 +72,7 @@ func (h *handler) countRedrivenCall(q *job.Request) {
 // onlyOwnJob makes the job of another user look to a user token like a job that does not exist.
 //
 // The node finds the job's user before it serves or forwards the request, and a job never changes its user. The check therefore
-// holds wherever the job is, even on a node of a release without user tokens.
+// holds wherever the job is.
 func (h *handler) onlyOwnJob(serve endpoint) endpoint {
 	return func(w http.ResponseWriter, r *http.Request) int {
 		user := caller.User(r.Context())

@@ -50,7 +50,7 @@ func (h *handler) fromNode(r *http.Request) bool {
 }
 
 // serveHop is serveVia for a hop. The call goes on to its route's owner, but not to its user's: the sender has chosen this node for
-// its load, and that owner may run an older release.
+// its load.
 func (h *handler) serveHop(w http.ResponseWriter, r *http.Request, e hop.Envelope) int {
 	route, s, transfer, err := h.viaSubmission(w, r)
 	if err == nil && route.HasKeys && !routing.UsesBackendKeys(s.Request) {

@@ -17,7 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// slotPrefix precedes the path of an upload in the request for its slot. A node of an older release responds with 404.
+// slotPrefix precedes the path of an upload in the request for its slot.
 const slotPrefix = "/internal/slot"
 
 // serveUpload streams an upload from this node. If the node drains or its backends are down, it reads an upload that is still unsent

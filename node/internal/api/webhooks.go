@@ -23,7 +23,7 @@ type webhookChange struct {
 	Webhook struct {
 		State job.WebhookState `json:"state"`
 	} `json:"webhook"`
-	// HeadersReplaced lets a client detect an older release, which ignores the headers.
+	// HeadersReplaced is for the client of v0.12.0, which fails without it.
 	HeadersReplaced bool `json:"headers_replaced,omitzero"`
 }
 

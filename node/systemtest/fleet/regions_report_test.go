@@ -66,12 +66,12 @@ func TestFleetReportsLostNodesAndRegions(t *testing.T) {
 	})
 }
 
-func TestFleetReportDoesNotWaitForAHungRegionOrFailForAnOlderOne(t *testing.T) {
+func TestFleetReportDoesNotWaitForAHungRegionOrFailForABrokenOne(t *testing.T) {
 	others := func(c *node.Config) {
-		c.Regions.Static = append(c.Regions.Static, "old=http://old.test", "hung=http://hung.test")
+		c.Regions.Static = append(c.Regions.Static, "broken=http://broken.test", "hung=http://hung.test")
 	}
 	fixture.InRegions(t, []string{"ord"}, others, func(t *testing.T, g *fixture.Regional) {
-		for name, reply := range map[string]nodetest.Reply{"old.test": nodetest.Status(404), "hung.test": nodetest.Hang()} {
+		for name, reply := range map[string]nodetest.Reply{"broken.test": nodetest.Status(404), "hung.test": nodetest.Hang()} {
 			g.Fleet.Target(name).Answer(func(r nodetest.Request) nodetest.Reply {
 				if strings.HasPrefix(r.Path, "/fleet") {
 					return reply
@@ -81,7 +81,7 @@ func TestFleetReportDoesNotWaitForAHungRegionOrFailForAnOlderOne(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		began := time.Now()
-		wantStates(t, fleetReport(g, "ord"), "hung=live! old=live ord=live (ord=live*)")
+		wantStates(t, fleetReport(g, "ord"), "broken=live! hung=live! ord=live (ord=live*)")
 		if took := time.Since(began); took > 3*time.Second {
 			t.Errorf("the report took %v", took)
 		}

@@ -219,7 +219,7 @@ func TestFilterCoversEveryNodeOnce(t *testing.T) {
 }
 
 func TestFilterReportsThePeersThatItSkips(t *testing.T) {
-	for want, reply := range map[string]nodetest.Reply{"older release": nodetest.Status(http.StatusBadRequest), "did not respond": nodetest.Hang()} {
+	for want, reply := range map[string]nodetest.Reply{"rejected": nodetest.Status(http.StatusBadRequest), "did not respond": nodetest.Hang()} {
 		fixture.Pair(t, func(t *testing.T, r *fixture.Cluster, tenant string) {
 			id := r.Submit(fixture.User(tenant), fixture.DelayedBy(time.Hour))
 			r.Nodes[1].Kill(nodetest.ProcessDeath)

@@ -15,7 +15,7 @@ import (
 const reservedSegment = "/_aquifer"
 
 // The creation of a batch is forwarded with forwardedMark after the route's name, and with a path that ends in forwardedEnd. An
-// owner of an earlier release, which would pass the request to the provider, finds no such route. This node then runs the batch.
+// owner without batches, which would pass the request to the provider, finds no such route. This node then runs the batch.
 const (
 	forwardedMark = ".batches"
 	forwardedEnd  = reservedSegment + "/batches"

@@ -45,8 +45,6 @@ const (
 	down     = "down"
 )
 
-var errOlderRelease = errors.New("the node runs an earlier release, which lacks the route")
-
 // Service collects reports and passes reloads on. It is safe for concurrent use.
 type Service struct {
 	NodeID string
@@ -136,13 +134,10 @@ func (s *Service) statusOf(region string) redirect.RegionStatus {
 	return redirect.RegionStatus{Name: region}
 }
 
-// askRegion returns the nodes of a live region, or none if it runs an earlier release.
+// askRegion returns the nodes of a live region.
 func (s *Service) askRegion(ctx context.Context, region string) (nodes []Node, err error) {
 	if r := s.statusOf(region); r.State == redirect.Live {
 		err = s.send(ctx, http.MethodGet, "", r.URL+regionPath, &nodes)
-	}
-	if errors.Is(err, errOlderRelease) {
-		return nil, nil
 	}
 	return nodes, err
 }
@@ -160,9 +155,7 @@ func (s *Service) localNodes(ctx context.Context) []Node {
 }
 
 func (s *Service) askNode(ctx context.Context, id string) (node Node, err error) {
-	if err = s.send(ctx, http.MethodGet, id, s.addressOf(id)+nodePath, &node); errors.Is(err, errOlderRelease) {
-		return Node{ID: id, State: live}, nil
-	}
+	err = s.send(ctx, http.MethodGet, id, s.addressOf(id)+nodePath, &node)
 	return node, err
 }
 
@@ -199,8 +192,6 @@ func (s *Service) send(ctx context.Context, method, to, url string, report any) 
 	switch resp.StatusCode {
 	case http.StatusOK:
 		return json.UnmarshalRead(io.LimitReader(resp.Body, maxReportBytes), report)
-	case http.StatusNotFound:
-		return errOlderRelease
 	case http.StatusUnprocessableEntity, http.StatusUnauthorized: // a node has rejected its files, or the request
 		var body struct {
 			Error string `json:"error"`

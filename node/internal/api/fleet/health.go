@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// checksQuery makes the routes between nodes respond with checkedNode in place of Node. An earlier release ignores it.
+	// checksQuery makes the routes between nodes respond with checkedNode in place of Node.
 	checksQuery = "checks"
 
 	// Each timeout covers the one before it.
@@ -158,9 +158,9 @@ func merge(selfID string, sources []source) diagnosis.Survey {
 				absent[n.ID] = n.asAbsent(region)
 				continue
 			}
-			node := nodes[n.ID]
-			if node.Version == "" { // an earlier release drops the checks of its members
-				node = n.asPresent(region)
+			node, seen := nodes[n.ID]
+			if !seen {
+				node = n.asPresent()
 			}
 			node.ListedAs = from.region
 			nodes[n.ID] = node
@@ -202,11 +202,8 @@ func (n checkedNode) asAbsent(region string) diagnosis.Absent {
 	return a
 }
 
-func (n checkedNode) asPresent(region string) diagnosis.Node {
+func (n checkedNode) asPresent() diagnosis.Node {
 	node := diagnosis.Node{Checks: n.Checks, ID: n.ID, Draining: n.State == draining, Sees: make(map[string]redirect.State)}
-	if node.Version == "" {
-		node.Region = region
-	}
 	if n.Load != nil {
 		for _, peer := range n.Load.Peers {
 			node.Sees[peer.Region] = peer.State

@@ -12,7 +12,7 @@ type Report struct {
 type Region struct {
 	Name  string         `json:"name"`
 	State redirect.State `json:"state"`
-	// Nodes is empty if the region has not reported. Error then says why, unless the region is asleep or runs an older release.
+	// Nodes is empty if the region has not reported. Error then says why, unless the region is asleep.
 	Nodes []Node `json:"nodes"`
 	Error string `json:"error,omitempty"`
 }
@@ -21,7 +21,7 @@ type Region struct {
 type Node struct {
 	ID    string `json:"id"`
 	State string `json:"state"` // live, draining or down
-	// Load is nil if the node has not reported. Error then says why, unless the node runs an older release.
+	// Load is nil if the node has not reported. Error then says why.
 	Load  *Load  `json:"load,omitempty"`
 	Error string `json:"error,omitempty"`
 }

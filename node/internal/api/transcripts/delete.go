@@ -43,7 +43,7 @@ func (rd *Reader) serveDelete(w http.ResponseWriter, r *http.Request) {
 	case len(missed) > 0:
 		w.Header().Set("Retry-After", "1")
 		httpjson.Error(w, http.StatusServiceUnavailable, fmt.Sprintf(
-			"the transcript may remain on members that are unavailable, are moving it, or run v0.8.0 or earlier: %s", strings.Join(missed, ", ")))
+			"the transcript may remain on members that are unavailable or are moving it: %s", strings.Join(missed, ", ")))
 	case !found:
 		httpjson.Error(w, http.StatusNotFound, noTranscript)
 	default:

@@ -19,7 +19,6 @@ export async function observe(id) {
   const own = (connection = new AbortController());
   try {
     const response = await openStream(`jobs/${id}/stream?observe=true`, own.signal);
-    if (!response.headers.has("X-Aqueduct-Observe")) return; // an older node would skip the webhook
     const reader = response.body.getReader();
     while (!(await reader.read()).done) reload();
   } catch {

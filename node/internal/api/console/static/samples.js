@@ -10,7 +10,7 @@ export const samplesOf = (history) => history.samples.reduce(append, []);
 /** Adds a response of GET /stats with a scope to samples, and returns those. */
 export function addReport(samples, report) {
   const { sums, backlog, nodes, missing_nodes: missing } = report;
-  return append(samples, { ...sums, backlog, processes: [sums.started_at, sums.partial, nodes, missing].join() });
+  return append(samples, { ...sums, backlog, processes: [sums.started_at, nodes, missing].join() });
 }
 
 /** A sample gets the rates in counters, per second, if an earlier one has added up the same processes. */

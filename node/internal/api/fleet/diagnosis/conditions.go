@@ -23,7 +23,7 @@ type Condition struct {
 	Limits string `json:"limits,omitempty"`
 	// Reach is node or region if the command that ends the condition cannot cover more.
 	Reach string `json:"reach,omitempty"`
-	// Scope is that of the command that has set an override. v0.11.0 does not report it.
+	// Scope is that of the command that has set an override.
 	Scope fanout.Scope `json:"scope,omitempty"`
 	At    int64        `json:"at"` // Unix ms
 }

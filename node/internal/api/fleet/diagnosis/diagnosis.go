@@ -28,9 +28,6 @@ const (
 	unknown  = "unknown"
 )
 
-// olderVersion stands for the version of a node that reports none.
-const olderVersion = "v0.8.0 or earlier"
-
 type diagnosis struct {
 	Survey
 	fleetwire.Findings
@@ -113,11 +110,7 @@ func (d *diagnosis) absentOf(region string) []Absent {
 func (d *diagnosis) rows(region, state string) []fleetwire.Node {
 	rows := []fleetwire.Node{}
 	for _, n := range d.nodesOf(region) {
-		row := fleetwire.Node{ID: n.ID, State: n.state(), Version: cmp.Or(n.Version, olderVersion)}
-		if n.Version != "" {
-			row.Jobs = &n.Jobs
-		}
-		rows = append(rows, row)
+		rows = append(rows, fleetwire.Node{ID: n.ID, State: n.state(), Version: n.Version, Jobs: &n.Jobs})
 	}
 	for _, a := range d.absentOf(region) {
 		row := fleetwire.Node{ID: a.ID, State: down}

@@ -141,7 +141,7 @@ func TestOneCauseGivesOneFinding(t *testing.T) {
 		want(t, "ams-1 and ams-2 cannot take work: the disk is full.*")
 	newWorld().edit("ams", func(n *Node) { n.Members = nil }).want(t, "A cluster is split.*")
 	newWorld().edit("", func(n *Node) { n.Faultf("100%% wait.") }).want(t, "100% wait.")
-	newWorld().edit("ams-2", func(n *Node) { n.Checks = Checks{Region: "ams"} }).want(t, ".*versions: v0.8.0 or earlier on ams-2; v1 on .*")
+	newWorld().edit("ams-2", func(n *Node) { n.Version = "v0" }).want(t, ".*versions: v0 on ams-2; v1 on .*")
 }
 
 func TestReplacedNodeIsNoFaultOnceItsJobsAreTakenOver(t *testing.T) {
@@ -197,7 +197,7 @@ func TestEachNoticeHasItsFields(t *testing.T) {
 	w := newWorld().see("", "syd", redirect.Asleep).lose("iad-2", time.Hour, Absent{})
 	w.edit("ams", func(n *Node) { n.Drained = true }).edit("iad", func(n *Node) { n.Noticef("Valkey is nearly full.") })
 	w.edit("ord-1", func(n *Node) { n.Conditions = []Condition{{Kind: "paused", Name: "a", Scope: fanout.Fleet}} })
-	w.edit("ord-2", func(n *Node) { n.Conditions = []Condition{{Kind: "paused", Name: "a"}} }) // as v0.11.0 reports it
+	w.edit("ord-2", func(n *Node) { n.Conditions = []Condition{{Kind: "paused", Name: "a"}} })
 	health := w.diagnose(fanout.Fleet)
 	var got []string
 	for i, n := range health.NoticeDetails {

@@ -14,7 +14,7 @@ func (n Node) lacksValkey() bool {
 // checkCluster reports the nodes of one region that have different member lists or files.
 func (d *diagnosis) checkCluster(nodes []Node) {
 	nodes = filter(nodes, func(n Node) bool { return !n.Draining }) // a successor may well have other files
-	serving := filter(nodes, func(n Node) bool { return n.Version != "" && n.state() == live && !n.lacksValkey() })
+	serving := filter(nodes, func(n Node) bool { return n.state() == live && !n.lacksValkey() })
 	for _, n := range serving {
 		if apart := filter(serving, func(m Node) bool { return m.ID != n.ID && !slices.Contains(n.Members, m.ID) }); len(apart) > 0 {
 			d.Faultf("A cluster is split: the members of %s do not include %s. Check the network between them, and their AQUIFER_CLUSTER_ settings.",
@@ -101,7 +101,7 @@ func (d *diagnosis) checkNodes() {
 
 func (d *diagnosis) checkVersions() {
 	var versions []string
-	for version, nodes := range groups(d.Nodes, func(n Node) string { return cmp.Or(n.Version, olderVersion) }) {
+	for version, nodes := range groups(d.Nodes, func(n Node) string { return n.Version }) {
 		versions = append(versions, version+" on "+ids(nodes))
 	}
 	if len(versions) > 1 {

@@ -2,7 +2,6 @@ package diagnosis
 
 import (
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -27,7 +26,6 @@ func (w *world) down(prefix string, ago time.Duration, h fleetwire.DownHost) *wo
 		h.Since = w.Now.Add(-ago).UnixMilli()
 		h.Until = h.Since + time.Hour.Milliseconds()
 		n.DownHosts = append(n.DownHosts, h)
-		n.Outages = DescribeOutages(n.DownHosts)
 	})
 }
 
@@ -46,32 +44,6 @@ func TestHostIsListedOnceWithTheTotalsOfTheScope(t *testing.T) {
 		if got := w.diagnose(scope); len(got.DownHosts) != 1 || !slices.Equal(got.Outages, []string{want}) {
 			t.Errorf("%s: got %q and %+v, want %q", scope, got.Outages, got.DownHosts, want)
 		}
-	}
-}
-
-func TestOutagesOfV0110AreSummedToo(t *testing.T) {
-	const more = "In all, jobs wait at ams-1 for 6 hosts that are down."
-	w := newWorld().down("ord-1", time.Second, fleetwire.DownHost{Jobs: 1}).edit("ams-1", func(n *Node) {
-		n.Outages = []string{ // the time is 01:46:40
-			"https://api.test:443 has been down since 23:00:00 UTC. Its jobs (20) wait at ams-1, " +
-				"and begin to fail at 02:00:00 UTC. Last error: dial: refused. Twice",
-			"A path of http://hooks.test:81 has been down since 01:46:45 UTC. Its webhooks (5) wait at ams-1, " +
-				"and begin to fail at 02:46:45 UTC.",
-			more,
-		}
-	})
-	at := func(day, hour, minute, second int) int64 {
-		return time.Date(2001, 9, day, hour, minute, second, 0, time.UTC).UnixMilli()
-	}
-	want := []fleetwire.DownHost{{
-		Host: "api.test", Target: "https://api.test:443", Jobs: 21, Since: at(8, 23, 0, 0), Until: at(9, 2, 0, 0),
-		Error: "dial: refused. Twice", Nodes: []string{"ams-1", "ord-1"},
-	}, {
-		Host: "hooks.test:81", Target: "http://hooks.test:81", Webhooks: 5, Partial: true,
-		Since: at(9, 1, 46, 45), Until: at(9, 2, 46, 45), Nodes: []string{"ams-1"},
-	}}
-	if got := w.diagnose(fanout.Fleet); !reflect.DeepEqual(got.DownHosts, want) || got.Outages[2] != more {
-		t.Errorf("got %+v and %q, want %+v", got.DownHosts, got.Outages, want)
 	}
 }
 
@@ -105,11 +77,8 @@ func TestEndOfALongHoldHasItsDate(t *testing.T) {
 	since := time.Date(2027, 1, 4, 9, 15, 2, 0, time.UTC)
 	until := since.Add(24 * time.Hour)
 	host := fleetwire.DownHost{Target: "https://api.test", Jobs: 1, Since: since.UnixMilli(), Until: until.UnixMilli()}
-	text := DescribeOutages([]fleetwire.DownHost{host})[0]
+	text := describeOutages([]fleetwire.DownHost{host})[0]
 	if !strings.HasSuffix(text, "begin to fail at 09:15:02 UTC on 2027-01-05.") {
 		t.Errorf("got %q", text)
-	}
-	if parsed, ok := parseOutage(text, "a", since); !ok || parsed.Until != host.Until { // v0.11.0 passes on only the text
-		t.Errorf("%q reads as %+v", text, parsed)
 	}
 }

@@ -22,7 +22,7 @@ type Survey struct {
 	Failures []Failure
 }
 
-// Checks is what a node reports about itself. An earlier release reports none, so that Version is empty.
+// Checks is what a node reports about itself.
 type Checks struct {
 	fleetwire.Findings // of its features
 
@@ -36,7 +36,7 @@ type Checks struct {
 	// StoreFull means that its store has reached its size limit.
 	StoreFull  bool        `json:"store_full,omitzero"`
 	Conditions []Condition `json:"conditions,omitempty"`
-	// DownHosts has the data of Outages, with an element for each target and each receiver.
+	// DownHosts has an element for each target and each receiver that is down.
 	DownHosts []fleetwire.DownHost `json:"down_hosts,omitempty"`
 	// Valkey maps the address of each Valkey that the node uses to its error, or to "".
 	Valkey map[string]string `json:"valkey"`

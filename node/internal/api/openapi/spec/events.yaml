@@ -16,7 +16,7 @@ paths:
         "200":
           description: Server-sent events. The final event is `completed` or `failed`.
           headers:
-            X-Aqueduct-Observe: {description: "`true` if the stream only observes. A node of v0.3.0 or earlier ignores `observe`.", schema: {type: string}}
+            X-Aqueduct-Observe: {description: "`true` if the stream only observes.", schema: {type: string}}
           content:
             text/event-stream:
               schema: {$ref: "#/components/schemas/EventStream"}

@@ -103,7 +103,7 @@ components:
         name: {type: string}
         state: {type: string, description: "`live`, `down` or `asleep`."}
         nodes: {type: array, items: {$ref: "#/components/schemas/FleetNode"}, description: Empty if the region has not reported.}
-        error: {type: string, description: Why the region has not reported. A live region of an older release has neither nodes nor an error.}
+        error: {type: string, description: Why the region has not reported.}
     FleetNode:
       type: object
       required: [id, state]
@@ -111,7 +111,7 @@ components:
         id: {type: string}
         state: {type: string, description: "`live`, `draining` or `down`."}
         load: {$ref: "#/components/schemas/FleetLoad"}
-        error: {type: string, description: Why the node has not reported its load. A node of an older release has neither a load nor an error.}
+        error: {type: string, description: Why the node has not reported its load.}
     FleetLoad:
       type: object
       required: [time, started_at, accepted, backlog, websockets, routes, peers]

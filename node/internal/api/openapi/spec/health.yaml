@@ -53,7 +53,7 @@ paths:
       operationId: getStatsHistory
       tags: [node]
       summary: Get the totals of the last hour
-      description: With a scope, each sample adds up the nodes that respond now. A region of an earlier release is missing.
+      description: With a scope, each sample adds up the nodes that respond now.
       parameters:
         - {$ref: "#/components/parameters/ReportScope"}
       responses:
@@ -150,7 +150,6 @@ components:
         pending_webhooks: {type: integer}
         completed: {type: integer, format: int64, description: Jobs that have completed.}
         cancelled: {type: integer, format: int64, description: Jobs that were cancelled.}
-        partial: {type: boolean, description: The sums lack a region that runs an earlier release.}
     StatsHistory:
       type: object
       required: [samples]

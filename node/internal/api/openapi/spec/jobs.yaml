@@ -251,7 +251,7 @@ components:
     ReportScope:
       name: scope
       in: query
-      description: The nodes whose unfinished work is added up. The default is this node. An earlier release ignores the parameter.
+      description: The nodes whose unfinished work is added up. The default is this node.
       schema: {type: string, enum: [node, region, fleet, cluster]}
     Cursor: {name: cursor, in: query, description: The `next_cursor` of the previous page., schema: {type: string}}
   schemas:
@@ -366,7 +366,7 @@ components:
         result: {$ref: "#/components/schemas/Result"}
     Progress:
       type: object
-      description: Where the job's time went. Absent for a job at a node of an earlier release.
+      description: Where the job's time went.
       required: [phase, elapsed_ms, wait_ms, run_ms]
       properties:
         phase: {type: string, enum: [waiting, running, finished]}

@@ -128,7 +128,7 @@ components:
         other_regions: {type: array, items: {$ref: "#/components/schemas/RegionBackend"}}
         pending_webhooks: {type: integer, description: The number of webhooks that the node had for a host when it was resumed.}
         only_this_node: {type: boolean, description: "There are other nodes, which the change does not cover."}
-        scope: {type: string, enum: [node, region, fleet], description: Confirms the parameter `scope`. An earlier release ignores that parameter.}
+        scope: {type: string, enum: [node, region, fleet], description: Confirms the parameter `scope`.}
     RegionBackend:
       type: object
       description: Another region's backends at the server of the backend with `pool_id` and `name`.

@@ -23,7 +23,6 @@ export function regionsOf(report, listed, previous = []) {
       ...region,
       nodes,
       seen,
-      isOlder: unknown && !region.error,
       isSelf: region.name === report.self,
       liveNodes: unknown ? seen?.live_nodes ?? 0 : nodes.filter((node) => node.state !== "down").length,
       allNodes: Math.max(nodes.length, ...peers.filter((peer) => peer.region === region.name).map((peer) => peer.nodes)),

@@ -5,7 +5,6 @@ import { maskURLs } from "../secrets.js";
 
 export const isFinished = (job) => job.status === "completed" || job.status === "failed";
 
-/** A job at a node of an earlier release has no progress, and shows as queued. */
 export function statusBadge(job) {
   if (job.reason === "cancelled") return badge("cancelled");
   return badge(isFinished(job) ? job.status : job.progress?.phase ?? job.status);

@@ -82,11 +82,9 @@ export function view({ targets, total, report, health, samples, withoutHistory }
 }
 
 /** Names the nodes and regions that report now, but whose past the charts lack. */
-function historyNotice({ sums, missing_nodes: missing = [] }, withoutHistory) {
+function historyNotice({ missing_nodes: missing = [] }, withoutHistory) {
   const names = withoutHistory.filter((name) => !missing.includes(name));
-  return (names.length > 0 || sums.partial) && notice("warn", "The charts are incomplete.",
-    names.length > 0 && `They lack the history of ${names.join(", ")}. `,
-    sums.partial && "The rates and the counts since start lack a region that runs an earlier release.");
+  return names.length > 0 && notice("warn", "The charts are incomplete.", `They lack the history of ${names.join(", ")}.`);
 }
 
 function resources({ memory_mb: memory, db_bytes: store }) {

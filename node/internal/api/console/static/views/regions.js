@@ -55,15 +55,14 @@ function explanation(region) {
   const flows = [...region.flows].toSorted(([, a], [, b]) => b - a).map(([to, rate]) => `${perSecond(rate, " calls")} to ${to}`);
   const sentences = [
     region.error && `The last request failed: ${maskURLs(region.error)}.`,
-    region.isOlder && "This region runs an older release, which does not report its load.",
     failed.length > 0 && `No backend of ${failed.join(", ")} is healthy.`,
     flows.length > 0 && h("strong", {}, `${region.name} sends ${flows.join(" and ")}.`),
   ].filter(Boolean);
   return sentences.length > 0 && h("p", {}, sentences.map((sentence) => [sentence, " "]));
 }
 
-function nodeName({ id, state, load, error }) {
-  return [id, " ", state !== "live" && badge(state), note(error ? maskURLs(error) : state === "live" && !load && "older release")];
+function nodeName({ id, state, error }) {
+  return [id, " ", state !== "live" && badge(state), note(error && maskURLs(error))];
 }
 
 const reported = (cell) => (node) => (node.load ? cell(node) : muted("–"));
