@@ -229,7 +229,7 @@ func (w *socketWiring) newSessionService(s *sockets.Store) (*sessions.Service, *
 	if w.peers.failover != nil {
 		w.peers.failover.Transcripts = service.DrainProgress
 	}
-	return service, &websocket.Cluster{Owner: service.Owner, Others: service.EarlierMembers, Dial: dial}
+	return service, &websocket.Cluster{Owner: service.Owner, Dial: dial}
 }
 
 // addSessionMoves registers the service.

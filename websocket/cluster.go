@@ -17,10 +17,6 @@ import (
 )
 
 const (
-	// headerHeldOnly asks a node to serve a raw session only if it holds its backend connection, and to respond with 404 otherwise.
-	headerHeldOnly = "X-Aquifer-Held-Only"
-	// searchTimeout bounds one such request, so that a node that is down does not use up the client's handshake.
-	searchTimeout = 2 * time.Second
 	// siteBridgeTimeout is the longest max_wait. The owner's handshake waits in the route's queue, and ends when the client leaves.
 	siteBridgeTimeout = time.Hour
 	// envelopeOverhead bounds what the owner adds to a backend's message, in bytes. A raw message also grows by up to the factor
@@ -31,36 +27,24 @@ const (
 
 // route reports whether this node serves a session. If not, it bridges the client to the node that does.
 func (s *Server) route(w http.ResponseWriter, r *http.Request, q *request) (local bool, _ *rejection) {
-	switch {
-	case q.raw && s.shared.Holds(q.session):
+	if q.raw && s.shared.Holds(q.session) {
 		return true, nil
-	case q.site == nil && r.Header.Get(headerHeldOnly) != "":
-		return false, reject(http.StatusNotFound, "this node does not hold the session's backend connection")
 	}
-	holder := s.findHolder(r, *q)
-	if holder == nil {
-		owner, err := s.cfg.Cluster.Owner(r, q.session)
-		if errors.Is(err, transcriptmove.ErrAbsent) && q.startsWithoutOwner() {
-			return true, nil
-		}
-		if errors.Is(err, transcriptmove.ErrDead) && q.site != nil && q.site.oneConnection {
-			s.shared.Metrics.Gaps.Add(1)
-			return false, conflict(replayGap(transcript.Bounds{})) // the node's return could not save the socket
-		}
-		if err != nil {
-			return false, unavailable(err.Error())
-		}
-		if owner == nil {
-			return true, nil
-		}
-		return false, s.bridgeToOwner(w, r, *q, owner)
+	owner, err := s.cfg.Cluster.Owner(r, q.session)
+	if errors.Is(err, transcriptmove.ErrAbsent) && q.startsWithoutOwner() {
+		return true, nil
 	}
-	place, rejected := s.reserve(*q, false)
-	if rejected != nil {
-		holder.Abort()
-		return false, rejected
+	if errors.Is(err, transcriptmove.ErrDead) && q.site != nil && q.site.oneConnection {
+		s.shared.Metrics.Gaps.Add(1)
+		return false, conflict(replayGap(transcript.Bounds{})) // the node's return could not save the socket
 	}
-	return false, s.bridge(w, r, *q, holder, place)
+	if err != nil {
+		return false, unavailable(err.Error())
+	}
+	if owner == nil {
+		return true, nil
+	}
+	return false, s.bridgeToOwner(w, r, *q, owner)
 }
 
 // startsWithoutOwner reports whether a site's visitor is served although the session's node is absent. A secret ID is new. A name may
@@ -73,28 +57,13 @@ func (q *request) startsWithoutOwner() bool {
 	return true
 }
 
-// findHolder returns a connection to the node that holds the backend connection of a raw session that is being resumed, or nil.
-func (s *Server) findHolder(r *http.Request, q request) *socket.Conn {
-	if !q.raw || q.site != nil || q.after.IsZero() || s.cfg.Cluster.Others == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), s.cfg.HandshakeTimeout)
-	defer cancel()
-	for _, peer := range s.cfg.Cluster.Others(r, q.session) {
-		if holder, _, err := s.dialPeer(r.WithContext(ctx), q, peer, true); err == nil { //nolint:bodyclose // Dial closes it
-			return holder
-		}
-	}
-	return nil
-}
-
 // bridgeToOwner completes the handshake with the owner first, because a client cannot be rejected after its upgrade.
 func (s *Server) bridgeToOwner(w http.ResponseWriter, r *http.Request, q request, peer *Peer) *rejection {
 	place, rejected := s.reserve(q, false)
 	if rejected != nil {
 		return rejected
 	}
-	owner, resp, err := s.dialPeer(r, q, peer, false) //nolint:bodyclose // Dial closes it
+	owner, resp, err := s.dialPeer(r, q, peer) //nolint:bodyclose // Dial closes it
 	if resp != nil && q.site != nil {
 		copyCookies(w.Header(), resp.Header)
 	}
@@ -124,8 +93,9 @@ func (s *Server) bridge(w http.ResponseWriter, r *http.Request, q request, peer 
 }
 
 // dialPeer repeats a client's handshake at another node.
-func (s *Server) dialPeer(r *http.Request, q request, peer *Peer, heldOnly bool) (*socket.Conn, *http.Response, error) {
-	header, query, timeout := forwardedHeader(r.Header), r.URL.RawQuery, s.cfg.HandshakeTimeout
+func (s *Server) dialPeer(r *http.Request, q request, peer *Peer) (*socket.Conn, *http.Response, error) {
+	header := forwardedHeader(r.Header)
+	timeout := s.cfg.HandshakeTimeout
 	header.Set(protocol.HeaderUpstreamURL, q.upstream.String())
 	dialer := socket.Dialer{Options: s.shared.Dialer.Options, DialContext: s.cfg.Cluster.Dial, Prepare: peer.Sign, Subprotocols: q.subprotocols}
 	dialer.Authorities = s.cfg.Authorities
@@ -137,15 +107,9 @@ func (s *Server) dialPeer(r *http.Request, q request, peer *Peer, heldOnly bool)
 		header, dialer.MaxMessageBytes, timeout = q.site.PeerHeader(), q.site.MaxMessageBytes*rawExpansion, siteBridgeTimeout
 	}
 	dialer.MaxMessageBytes += envelopeOverhead
-	if heldOnly {
-		header.Set(headerHeldOnly, "true")
-		params := r.URL.Query()
-		params.Del(protocol.ParamOnGap) // a peer must upgrade only to serve the session, not to report a gap
-		query, timeout = params.Encode(), searchTimeout
-	}
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
-	return dialer.Dial(ctx, peer.Address+(&url.URL{Path: r.URL.Path, RawQuery: query}).String(), header)
+	return dialer.Dial(ctx, peer.Address+(&url.URL{Path: r.URL.Path, RawQuery: r.URL.RawQuery}).String(), header)
 }
 
 // ownerRejection returns the owner's response if it concerns the client, and otherwise nil.

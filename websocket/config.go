@@ -125,9 +125,6 @@ type Overload struct {
 type Cluster struct {
 	// Owner returns that node, or nil if it is this one. After an error the handshake is rejected with status 503.
 	Owner func(r *http.Request, session string) (*Peer, error)
-	// Others returns the other nodes, the likeliest owner first, or none for a request that was forwarded. After a change of
-	// members, one that is not the Owner may hold a raw session's connection. It may be nil.
-	Others func(r *http.Request, session string) []*Peer
 	// Dial opens the connections to other nodes.
 	Dial DialFunc
 }

@@ -2,6 +2,7 @@ package sessions
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -39,23 +40,11 @@ func TestOfferOpensAgainOnlyIfItCannotHaveArrived(t *testing.T) {
 	}
 }
 
-func TestUnfoundSessionGoesToAHomeOfAnEarlierRelease(t *testing.T) {
-	s := New(Config{NodeID: "new", Members: Alone{}, Regions: Alone{}, RestartTime: time.Second})
-	members := answers{"new": {Records: true}, "old": {Records: true, earlier: true}, "dead": {silentSince: time.Now().Add(-time.Minute), departed: true}}
-	for i := range 20 {
-		h := handshake{session: strconv.Itoa(i), epoch: 1}
-		atOld := s.homeAmong([]string{"new", "old", "dead"}, h.session) == "old"
-		if to, err := s.routeUnfound(h, members, nil); (to.member == "old") != atOld || (err == nil) != atOld {
-			t.Errorf("session %d: got %+v and %v; its home is old: %v", i, to, err, atOld)
-		}
-	}
-}
-
-func TestSiteSessionAvoidsAnEarlierRelease(t *testing.T) {
+func TestSessionAvoidsAMemberWithoutTranscripts(t *testing.T) {
 	s := New(Config{NodeID: "new", Members: Alone{}, Regions: Alone{}})
-	members := answers{"new": {Records: true}, "old": {Records: true, earlier: true}}
+	members := answers{"new": {Records: true}, "off": s.members.record("off", answer{}, errors.ErrUnsupported)}
 	for i := range 20 {
-		if to, err := s.routeUnfound(handshake{session: strconv.Itoa(i), atSite: true}, members, nil); to.member != "new" {
+		if to, err := s.routeUnfound(handshake{session: strconv.Itoa(i)}, members, nil); to.member != "new" {
 			t.Errorf("session %d: got %+v and %v", i, to, err)
 		}
 	}

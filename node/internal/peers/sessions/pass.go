@@ -100,11 +100,7 @@ func (s *Service) receivers() (prefix string, ids []string) {
 	if region := s.Regions.DrainedTo(); region != "" {
 		return region + membership.RegionSeparator, s.regions.search()[region].Receivers
 	}
-	members := s.members.search()
-	if s.leaving() && len(members.where(func(a answer) bool { return a.earlier })) > 0 {
-		return "", nil // this may be a rollback, after which transcripts are found only at their homes
-	}
-	ids = members.where(func(a answer) bool { return len(a.Receivers) > 0 })
+	ids = s.members.search().where(func(a answer) bool { return len(a.Receivers) > 0 })
 	if !s.leaving() {
 		ids = append(ids, s.NodeID)
 	}

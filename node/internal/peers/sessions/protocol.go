@@ -42,12 +42,11 @@ type answer struct {
 	Receivers []string
 	// Incomplete means that a member of the region is absent.
 	Incomplete bool
-	// Dead means that all of those members are known to be dead. An older release omits it.
+	// Dead means that all of those members are known to be dead.
 	Dead bool
 
 	silentSince time.Time // zero if it has responded, or is known to have nothing
 	departed    bool      // it is no longer listed
-	earlier     bool      // it runs a release that finds a transcript only at its home
 }
 
 // answers holds the answer of each place.

@@ -22,7 +22,6 @@ import (
 
 const (
 	// headerFound marks a bridged handshake with what the sender has searched: the receiver is the session's node, or in its region.
-	// A node of an earlier release sends none, and the receiver then searches.
 	headerFound = "X-Aquifer-Session-Found"
 	foundNode   = "node"
 	foundRegion = "region"
@@ -44,7 +43,7 @@ type handshake struct {
 	epoch   uint64 // of the transcript that the client resumes, or 0
 	// inRegion means that another region has sent it, so it must not leave this one.
 	inRegion bool
-	// atSite means that it has arrived at a route's port, whose sessions an earlier release cannot serve.
+	// atSite means that it has arrived at a route's port.
 	atSite bool
 	// named means that a site's page has named the session, which a reload opens without a cursor in any region.
 	named bool
@@ -79,19 +78,6 @@ func (s *Service) Owner(r *http.Request, session string) (*websocket.Peer, error
 		return bridgeTo(s.Regions, to.region, foundRegion)
 	}
 	return bridgeTo(s.Members, to.member, foundNode)
-}
-
-// EarlierMembers implements websocket.Cluster.Others. The search covers all members but those of an earlier release.
-func (s *Service) EarlierMembers(r *http.Request, _ string) (peers []*websocket.Peer) {
-	if cluster.Forwarded(r.Context()) || !slices.ContainsFunc(s.Members.PeerIDs(), s.members.mayRunEarlierRelease) {
-		return nil
-	}
-	for _, id := range s.members.search().where(func(a answer) bool { return a.earlier }) {
-		if peer := s.Members.SocketPeer(id); peer != nil {
-			peers = append(peers, peer)
-		}
-	}
-	return peers
 }
 
 // resumedEpoch reads parameters that package websocket has validated.
@@ -149,7 +135,7 @@ func (s *Service) findRoute(h handshake) (route, error) {
 	}
 	h.epoch = cmp.Or(h.epoch, c.Epoch) // a session whose transcript has left a node is not new
 	to, err := s.routeUnfound(h, members, regions)
-	if other := found.best(); err == nil && other.opens() && !members[to.member].earlier {
+	if other := found.best(); err == nil && other.opens() {
 		return other.route, nil // for the gap
 	}
 	return to, err
@@ -158,11 +144,9 @@ func (s *Service) findRoute(h handshake) (route, error) {
 // routeUnfound decides about a session whose transcript no place has reported. A known session waits for every place that may have
 // it. Any other is probably new, so it waits only for its home.
 func (s *Service) routeUnfound(h handshake, members, regions answers) (route, error) {
-	home := s.homeAmong(members.where(func(a answer) bool { return s.mayBeHome(a) && (!h.atSite || !a.earlier) }), h.session)
+	home := s.homeAmong(members.where(s.mayBeHome), h.session)
 	absent := slices.Concat(members.where(answer.mayHideTranscripts), regions.where(answer.mayHideTranscripts))
 	switch drainedTo := s.Regions.DrainedTo(); {
-	case members[home].earlier && home == s.homeAmong(slices.Concat(absent, []string{home}), h.session):
-		return route{member: home}, nil
 	case h.epoch != 0 && h.atSite && len(members.where(answer.hasJustFailed)) > 0:
 		return route{}, errJustFailed
 	case h.epoch != 0 && len(absent) > 0 && h.atSite && s.absentAreDead(members, regions):

@@ -33,8 +33,6 @@ type searcher struct {
 	rounds []*round   // the first one is running
 	// silent holds since when each place has failed. The time is zero for a member that has stopped without transcripts.
 	silent map[string]time.Time
-	// earlier holds the places that run a release without the search.
-	earlier map[string]bool
 }
 
 type askFunc func(ctx context.Context, place string, keys []transcript.Key) (answer, error)
@@ -46,7 +44,7 @@ type round struct {
 }
 
 func newSearcher(timeout time.Duration, places func() []string, ask askFunc) *searcher {
-	return &searcher{timeout: timeout, places: places, ask: ask, silent: make(map[string]time.Time), earlier: make(map[string]bool)}
+	return &searcher{timeout: timeout, places: places, ask: ask, silent: make(map[string]time.Time)}
 }
 
 // search returns an answer for every place, which may list further transcripts. The caller must not change the result.
@@ -103,7 +101,7 @@ func (s *searcher) record(place string, a answer, err error) answer {
 	since, silent := s.silent[place]
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
-		a = answer{Records: true, earlier: true}
+		a = answer{} // it keeps no transcripts on its disk
 	case err != nil:
 		if !silent {
 			since = time.Now()
@@ -114,7 +112,6 @@ func (s *searcher) record(place string, a answer, err error) answer {
 	if !a.Leaving || !since.IsZero() {
 		delete(s.silent, place)
 	}
-	s.earlier[place] = a.earlier
 	return a
 }
 
@@ -132,15 +129,6 @@ func (s *searcher) markEmptied(place string) {
 	s.silent[place] = time.Time{}
 }
 
-// mayRunEarlierRelease is also true for a place that has never been asked.
-func (s *searcher) mayRunEarlierRelease(place string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	earlier, responded := s.earlier[place]
-	_, silent := s.silent[place]
-	return earlier || !responded && !silent
-}
-
 // refresh asks again while a place is silent, so that a later failure is not taken for the old one. It forgets the places that
 // are neither listed nor among the departures.
 func (s *searcher) refresh(departures map[string]time.Time) {
@@ -148,7 +136,6 @@ func (s *searcher) refresh(departures map[string]time.Time) {
 	gone := func(place string) bool { return departures[place].IsZero() && !slices.Contains(places, place) }
 	s.mu.Lock()
 	maps.DeleteFunc(s.silent, func(place string, _ time.Time) bool { return gone(place) })
-	maps.DeleteFunc(s.earlier, func(place string, _ bool) bool { return gone(place) })
 	s.mu.Unlock()
 	for _, place := range places {
 		if _, silent := s.silentSince(place); silent {
