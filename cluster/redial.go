@@ -27,7 +27,7 @@ func (d redialer) RoundTrip(r *http.Request) (*http.Response, error) {
 			}
 		}
 		resp, err = d.next.RoundTrip(retry)
-		again = err == nil && reused.Load() && resp.Close // an older node keeps the connection open
+		again = err == nil && reused.Load() && resp.Close // a connection that stays open would be tried for ever
 	}
 	return resp, err
 }

@@ -15,7 +15,7 @@ type Node struct {
 	Region, URL string
 	// RoundTrip is the moving average of the probes' round trips.
 	RoundTrip time.Duration
-	// Load is the LoadHeader of the latest probe, which ended at Probed. A node of an older release sends none.
+	// Load is the LoadHeader of the latest probe, which ended at Probed.
 	Load   string
 	Probed time.Time
 }

@@ -84,7 +84,7 @@ func parseRejection(body []byte) (r rejection) {
 // accepted reports whether the response to a hop shows that the region has the job.
 func accepted(resp *http.Response) bool {
 	return resp.StatusCode/100 == 2 || resp.Header.Get(TargetResponseHeader) != "" ||
-		resp.Header.Get("X-Aqueduct-Durability") != "" || // An older node marks a stored job only with this.
+		resp.Header.Get("X-Aqueduct-Durability") != "" || // The job is stored, although the response has failed.
 		resp.StatusCode == http.StatusUnprocessableEntity // The key is there, with another payload.
 }
 

@@ -41,7 +41,7 @@ type Entry struct {
 	// Leaving means that it was shutting down, or that a drain had emptied it.
 	Leaving bool `json:"leaving,omitempty"`
 
-	// v0.9.0 lacks the fields from here on, and drops them from the entries that it passes on.
+	// The entries that v0.9.0 has stored lack the fields from here on.
 
 	StartedAt    int64 `json:"started_at,omitempty"`
 	Unreplicated bool  `json:"unreplicated,omitempty"`
@@ -56,7 +56,7 @@ type Entry struct {
 	Evidence   Evidence `json:"evidence,omitempty"`
 	EvidenceAt int64    `json:"evidence_at,omitempty"`
 	// ClearedBefore is a time on Valkey's clock. All work under an earlier renewal of the node's lease has ended or moved to other nodes'
-	// stores. v0.10.0 drops it.
+	// stores.
 	ClearedBefore int64 `json:"cleared_before,omitempty"`
 }
 
@@ -65,7 +65,7 @@ func (e Entry) Has(evidence Evidence) bool { return e.Evidence&evidence != 0 }
 
 // MayHold reports whether the node may have data that no other node has.
 func (e Entry) MayHold(data Data) bool {
-	final := e.Stopped || e.Leaving && e.StartedAt == 0 // v0.9.0 does not mark its final report
+	final := e.Stopped || e.Leaving && e.StartedAt == 0 // a stored final report of v0.9.0 has no mark
 	switch {
 	case data == Transcripts:
 		return !final || time.Now().UnixMilli() < e.TranscriptsUntil
@@ -89,7 +89,7 @@ func (e Entry) version() int64 { return max(e.At, e.StartedAt) }
 
 // with returns the entry with evidence that was valid at a time.
 func (e Entry) with(evidence Evidence, at time.Time) Entry {
-	if evidence&Released != 0 { // a final report in the node's name, which v0.9.0 accepts too
+	if evidence&Released != 0 { // a final report in the node's name
 		e = Entry{
 			ID: e.ID, Region: e.Region, Address: e.Address, At: max(at.UnixMilli(), e.version()+1), Leaving: true, Stopped: true,
 			Evidence: e.Evidence, ClearedBefore: e.ClearedBefore,

@@ -63,7 +63,7 @@ func (t *Table) Probe(ctx context.Context, id, address string) (responds, refuse
 	default:
 		body, err = t.Cluster.PostTo(ctx, cluster.Member{ID: id, Address: address}, ListPath, nil)
 	}
-	if err != nil { // an earlier release may lack the path
+	if err != nil { // a server that responds with 404 may be the node, restarted outside the cluster
 		return errors.Is(err, errors.ErrUnsupported), errors.Is(err, syscall.ECONNREFUSED)
 	}
 	var l list

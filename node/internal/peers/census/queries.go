@@ -139,7 +139,7 @@ func (t *Table) ExpectsPeers() bool {
 	return slices.ContainsFunc(t.members(), func(e Entry) bool { return !e.Leaving })
 }
 
-// Departures returns when the former members that may have transcripts have left. v0.9.0 does not report its transcripts.
+// Departures returns when the former members that may have transcripts have left.
 func (t *Table) Departures() map[string]time.Time {
 	present, left := t.Members.PeerIDs(), make(map[string]time.Time)
 	for _, e := range t.members() {

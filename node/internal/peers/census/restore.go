@@ -19,11 +19,11 @@ const (
 	// ListPath is the route at which a starting member gets the table.
 	ListPath = "/internal/cluster/departed"
 
-	// The keys of the stored table. v0.9.0 reads and writes them too.
+	// The keys of the stored table.
 	entriesKey, listKey, awaitedKey = "census", "departed", "members"
 )
 
-// list is the table as a starting node gets it. v0.9.0 has only Node and Members.
+// list is the table as a starting node gets it, and as it is stored. v0.9.0 has stored only Node and Members.
 type list struct {
 	Node    string               `json:"node"`
 	Members map[string]departure `json:"members"`

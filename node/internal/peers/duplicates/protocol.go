@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// path is the route of a query. A node of an earlier release responds with 404, so no job yields to it.
+	// path is the route of a query.
 	path          = "/internal/cluster/duplicates"
 	maxQueryBytes = 1 << 20
 	// A peer that misses askTimeout is skipped for skipFor, so that it does not delay each job.

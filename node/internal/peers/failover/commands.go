@@ -71,9 +71,9 @@ func (s *Service) checkDrainable(region string) error {
 	case err != nil:
 		return err
 	case !slices.ContainsFunc(statuses, func(st status) bool { return st.From.Region == region }):
-		return fault.New(fault.Conflict, "region %s does not respond or runs an earlier release; if it is lost, run `%s%[1]s`", region, takeoverCommand)
+		return fault.New(fault.Conflict, "region %s does not respond; if it is lost, run `%s%[1]s`", region, takeoverCommand)
 	case !slices.ContainsFunc(statuses, func(st status) bool { return st.From.Region != region && len(st.Members) > 0 }):
-		return fault.New(fault.Conflict, "no region could take the jobs of %s: the others are down or drained, or run an earlier release", region)
+		return fault.New(fault.Conflict, "no region could take the jobs of %s: the others are down or drained", region)
 	}
 	return nil
 }

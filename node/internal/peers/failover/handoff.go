@@ -89,7 +89,7 @@ func (s *Service) serveHandoff(w http.ResponseWriter, r *http.Request) {
 // receiver returns the node's Taker as it treats other regions. The copy shares the semaphore of the original.
 func (s *Service) receiver(ctx context.Context) *handoff.Taker {
 	taker := *s.Taker
-	var forbidden error // a sender of an earlier release does not ask for the allowed domains
+	var forbidden error // the sender may have asked another node for the allowed domains
 	taker.Room = func(bytes int64) error { return cmp.Or(forbidden, s.CheckDrained(), s.Taker.Room(bytes)) }
 	taker.Moved = func(work []store.Handed) {
 		s.Unreachable.Received(work)

@@ -83,7 +83,7 @@ type question struct{ Region, Route, Pool, Host string }
 type answer struct {
 	Lacks string
 	Scope scope
-	// Allowed comes with Lacks. An earlier release omits it, and takes any job.
+	// Allowed comes with Lacks.
 	Allowed Domains
 }
 

@@ -59,7 +59,7 @@ func latestOf(a, b map[string]int64) map[string]int64 {
 	return merged
 }
 
-// observe adds what a status shows, and returns the result. That of an earlier release has no Origins.
+// observe adds what a status shows, and returns the result.
 func (l *originLog) observe(st status) origins {
 	known, seen := l.merge(st.Origins), origins{make(map[string]int64), make(map[string]int64)}
 	name := st.From.Region + membership.RegionSeparator + st.From.ID

@@ -76,7 +76,7 @@ func sumProgress(r record, nodes []string, reports map[string]progress) progress
 		case responds || time.Since(r.learnedAt) < spreadTime:
 			total.Starting++
 		default:
-			total.Problems = append(total.Problems, "node "+id+" may have jobs, and is down or runs an earlier release. Start or upgrade it, "+
+			total.Problems = append(total.Problems, "node "+id+" may have jobs, and is down. Start it, "+
 				"or give them up with `aquifer cluster forget "+display.ShellWord(id)+"`")
 		}
 	}

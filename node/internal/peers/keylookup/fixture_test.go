@@ -37,8 +37,6 @@ type testNode struct {
 	unreadable atomic.Bool  // the store fails
 	blocked    atomic.Bool  // connections to the node time out, and it counts as silent
 	noSockets  atomic.Bool  // the node's own requests fail for lack of a file descriptor
-	old        atomic.Bool  // the node behaves like a release without summaries
-	noGroups   atomic.Bool  // the node behaves like a release without groups of lookups
 	lookups    atomic.Int64 // requests for one key or a group that the node has received
 	cancelled  atomic.Int64 // requests to the node that their sender has given up, which closes a connection
 
@@ -138,18 +136,8 @@ func (n *testNode) Post(ctx context.Context, id, path string, body []byte) ([]by
 	if len(q.Name) > 0 || len(q.Keys) > 0 {
 		to.lookups.Add(1)
 	}
-	if to.old.Load() {
-		q.Summary, q.Tenants = nil, nil
-	}
-	if to.noGroups.Load() {
-		q.Keys = nil
-	}
-	body, _ = json.Marshal(q)
 	w := httptest.NewRecorder()
 	s.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, path, bytes.NewReader(body)))
-	if to.noGroups.Load() {
-		return bytes.ReplaceAll(w.Body.Bytes(), []byte(`"takes_groups"`), []byte(`"unknown"`)), nil
-	}
 	return w.Body.Bytes(), nil
 }
 

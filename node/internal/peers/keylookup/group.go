@@ -39,7 +39,7 @@ func (s *Service) await(to groupKey, l lookup, timeout time.Duration) (response,
 	expiry := time.NewTimer(timeout)
 	defer expiry.Stop()
 	q := &question{key: l.key, order: l.order, done: make(chan struct{})}
-	if l.order != nil || len(l.key.UserID)+len(l.key.Name) > maxGroupedKeyBytes || !to.peer.takesGroups.Load() {
+	if l.order != nil || len(l.key.UserID)+len(l.key.Name) > maxGroupedKeyBytes {
 		go s.sendAlone(to, q)
 	} else {
 		s.join(to, q)
@@ -110,13 +110,8 @@ func (s *Service) sendGroup(to groupKey, group []*question) {
 	}
 	resp, o := s.send(to, request{wireKey: noKey, Keys: keys})
 	for i, q := range group {
-		switch {
-		case o.health != responsive:
-		case len(resp.Each) == len(group):
+		if o.health == responsive {
 			q.response = resp.Each[i]
-		default: // the peer has returned to a release without groups
-			go s.sendAlone(to, q)
-			continue
 		}
 		q.outcome = o
 		close(q.done)

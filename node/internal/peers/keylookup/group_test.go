@@ -64,20 +64,6 @@ func TestConcurrentRepeatsOfVeryLongKeysAreFound(t *testing.T) {
 	})
 }
 
-func TestPeerThatReturnsToAReleaseWithoutGroupsGetsSingleLookups(t *testing.T) {
-	onOneCore(t)
-	pair(t, func(t *testing.T, a, b *testNode) {
-		b.submit(keyOf("ada", "1"), "accepted", 0)
-		b.noGroups.Store(true)
-		a.submitBurst("first-", 0)
-		b.lookups.Store(0)
-		a.submitBurst("second-", 0)
-		if got := b.lookups.Load(); got != burstSize+1 {
-			t.Errorf("%d requests for %d keys", got, burstSize+1)
-		}
-	})
-}
-
 func TestHungWitnessDelaysAGroupNoLongerThanOneLookup(t *testing.T) {
 	onOneCore(t)
 	group(t, 3, func(_ *testing.T, nodes []*testNode) {

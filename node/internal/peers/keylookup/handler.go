@@ -13,7 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// Path is the route at which a node serves lookups. A node that predates it responds with 404 and counts as down.
+// Path is the route at which a node serves lookups.
 const Path = "/internal/cluster/keys"
 
 // maxRequestBytes allows for a key that fills the body of a submission.
@@ -75,24 +75,29 @@ type response struct {
 	// Holder is the start time of the node's process if the node has jobs of the user, and 0 otherwise.
 	Holder   int64 `json:"holder,omitempty"`
 	Draining bool  `json:"draining,omitempty"`
-	// Unreadable means that the node cannot read its store. Busy is set too, for a release that lacks this field.
+	// Unreadable means that the node cannot read its store.
 	Unreadable bool `json:"unreadable,omitempty"`
-	// Summary is the response to request.Summary. A release without summaries omits it.
+	// Summary is the response to request.Summary.
 	Summary *update `json:"summary,omitempty"`
 	// Copy is the response to request.CopyOf, if the node has one.
 	Copy filter `json:"copy,omitempty"`
 	// Report is the response to request.WitnessFor, if the node has the same member list.
 	Report *witnessReport `json:"report,omitempty"`
-	// Routes comes with each Summary. A release that places all calls by user omits it.
+	// Routes comes with each Summary.
 	Routes *routeowner.Report `json:"routes,omitempty"`
 	// Order is the response to request.Order.
 	Order   *orderReport `json:"order,omitempty"`
 	Process process      `json:"process,omitzero"`
 	// Clock is the node's time, in Unix µs.
 	Clock int64 `json:"clock,omitempty"`
-	// Each has a response for each of request.Keys. TakesGroups means that the node's release knows those.
+	// Each has a response for each of request.Keys. v0.12.0 sends those only after it has seen TakesGroups.
 	Each        []response `json:"each,omitempty"`
 	TakesGroups bool       `json:"takes_groups,omitempty"`
+}
+
+// completes reports whether r has the parts that q has asked for.
+func (r *response) completes(q request) bool {
+	return len(r.Each) == len(q.Keys) && (q.Summary == nil || r.Summary != nil && r.Routes != nil)
 }
 
 // holds reports whether the node has jobs of the lookup's tenant.
@@ -166,7 +171,7 @@ func (s *Service) respondTo(ctx context.Context, key job.Key, sender *peer, asWi
 	}
 	resp, err := s.lookUp(ctx, key, t)
 	if err != nil {
-		resp = response{Unreadable: true, Busy: true}
+		resp = response{Unreadable: true}
 	}
 	if asWitness != nil {
 		resp.Report = asWitness.report(t, sender, time.Now())

@@ -216,18 +216,6 @@ func TestTenantCostsOneLookup(t *testing.T) {
 	})
 }
 
-func TestPeerWithoutSummariesCanHoldAnyKey(t *testing.T) {
-	pair(t, func(_ *testing.T, a, b *testNode) {
-		b.old.Store(true)
-		b.restart()
-		a.submit(keyOf("ada", "1"), "accepted", 0)
-		b.add(keyOf("ada", "2"))
-		a.submit(keyOf("ada", "2"), "duplicate", 0)
-		b.hang()
-		a.submit(keyOf("bob", "1"), "unknown", lookupTimeout)
-	})
-}
-
 func TestSummaryOfManyTenants(t *testing.T) {
 	const tenants = 100_000
 	pair(t, func(t *testing.T, a, b *testNode) {

@@ -44,8 +44,6 @@ const (
 type peer struct {
 	id   string
 	wake chan struct{} // capacity 1; requests a probe
-	// takesGroups is that of the peer's latest response.
-	takesGroups atomic.Bool
 	// hasOurSummary is set once the peer has fetched this process's summary.
 	hasOurSummary atomic.Bool
 	// servedAt is the start of the latest probe that found the peer running and not draining, in Unix ns.
@@ -173,9 +171,6 @@ func (p *peer) apply(u *update, began time.Time, m *memberList) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case u == nil: // a release without summaries
-		p.tenants, p.at, p.validUntil = nil, cursor{}, time.Time{}
-		return false
 	case len(u.Filter) == filterBytes:
 		p.tenants = u.Filter
 		p.tenants.add(p.announced...)

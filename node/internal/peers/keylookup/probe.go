@@ -101,7 +101,7 @@ func intervalFor(peers int) time.Duration {
 }
 
 // probe checks a peer's health and updates the copy of its summary. It reports whether the copy is now valid. A probe is a lookup
-// of the empty key, which every release with lookups serves.
+// of the empty key.
 func (s *Service) probe(ctx context.Context, p *peer) bool {
 	began, at, m := time.Now(), p.beginProbe(), s.members()
 	if !p.hasCopy() {
@@ -147,7 +147,10 @@ type outcome struct {
 	err     error
 }
 
-var errUnreadable = errors.New("the member cannot read its store")
+var (
+	errUnreadable = errors.New("the member cannot read its store")
+	errIncomplete = errors.New("the response is not that of a node")
+)
 
 // post sends a request to a peer.
 func (s *Service) post(ctx context.Context, p *peer, q request, timeout time.Duration) (resp response, _ outcome) {
@@ -162,6 +165,9 @@ func (s *Service) post(ctx context.Context, p *peer, q request, timeout time.Dur
 		if err == nil {
 			err = json.Unmarshal(text, &resp)
 		}
+		if err == nil && !resp.Unreadable && !resp.completes(q) {
+			err = errIncomplete
+		}
 		// A connection's deadline can fire before that of ctx.
 		timedOut := ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || !time.Now().Before(deadline)
 		switch {
@@ -169,7 +175,6 @@ func (s *Service) post(ctx context.Context, p *peer, q request, timeout time.Dur
 			return response{}, outcome{health: silent, err: errUnreadable}
 		case err == nil:
 			p.observe(resp.Process, resp.Clock, false)
-			p.takesGroups.Store(resp.TakesGroups)
 			return resp, outcome{health: responsive}
 		case errors.Is(err, liveness.ErrSilent):
 			return response{}, outcome{health: silent, err: err}

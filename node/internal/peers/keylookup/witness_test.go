@@ -95,10 +95,6 @@ func TestKeyOfANewTenantIsFoundBeforeTheNextProbe(t *testing.T) {
 			seeAll(slices.DeleteFunc(slices.Clone(apart), func(n *testNode) bool { return n == c.second }), apart...)
 			time.Sleep(2 * probeInterval)
 		}},
-		"witness is of a release without summaries": {want: "duplicate", before: func(c cast) {
-			c.witnesses[0].old.Store(true)
-			time.Sleep(probeInterval)
-		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			group(t, 7, func(_ *testing.T, nodes []*testNode) {

@@ -22,7 +22,7 @@ func (c *Cluster) viaAnswerHolder(w http.ResponseWriter, r *http.Request, q *job
 	isForwarded := cluster.Forwarded(r.Context())
 	toHolder := r.Header[answers.HolderHeader] != nil
 	if !isForwarded { // an application with a server at each member expects a chat's requests at one of them
-		toHolder = c.cfg.RouteOwners.SpreadsAnswers() && !c.hasServerAtEachMember(q)
+		toHolder = !c.hasServerAtEachMember(q)
 	}
 	if toHolder {
 		status, referred := c.toAnswerHolder(w, r, q, wait)

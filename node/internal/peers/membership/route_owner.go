@@ -21,7 +21,7 @@ const targetPrefix = "target\x00"
 
 // routeKey returns the routing key of all of a route's work, or "" if that is placed by user.
 func (c *Cluster) routeKey(route string) string {
-	if target := c.cfg.OwnedTarget(route); target != "" && c.cfg.RouteOwners.Supported() {
+	if target := c.cfg.OwnedTarget(route); target != "" {
 		return targetPrefix + target
 	}
 	return ""
@@ -89,7 +89,7 @@ func mayStartSession(r *http.Request, body []byte) bool {
 
 // ClaimRoute records that this node has got work for a route.
 func (c *Cluster) ClaimRoute(route string) {
-	if target := c.cfg.OwnedTarget(route); target != "" && c.cfg.RouteOwners.Supported() {
+	if target := c.cfg.OwnedTarget(route); target != "" {
 		c.cfg.RouteOwners.Claim(target, time.Now())
 	}
 }
@@ -97,7 +97,7 @@ func (c *Cluster) ClaimRoute(route string) {
 // ClaimForBatch claims a route from the time when a batch was created. A node that returns from a crash with a batch thus gets the
 // route back. Otherwise two nodes would schedule it, each with a user's whole limits, until the batch ends.
 func (c *Cluster) ClaimForBatch(route string, createdAt time.Time) {
-	if target := c.cfg.OwnedTarget(route); target != "" && c.cfg.RouteOwners.Supported() {
+	if target := c.cfg.OwnedTarget(route); target != "" {
 		c.cfg.RouteOwners.ClaimSince(target, createdAt, time.Now())
 	}
 }
@@ -124,7 +124,7 @@ func (c *Cluster) Unreachable(id string) bool {
 func (c *Cluster) OwnedTargets() []string {
 	return c.cfg.RouteOwners.Owned(func(target string) bool {
 		o, _ := c.owners.Of(context.Background(), targetPrefix+target, nil) // zero after an error
-		return o.Local && c.cfg.RouteOwners.Supported() && !c.CutOff(target)
+		return o.Local && !c.CutOff(target)
 	}, time.Now())
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// Path is the route at which an owner says whether it takes the work for a target. An earlier release responds with 404, and gets none.
+// Path is the route at which an owner says whether it takes the work for a target.
 const Path = "/internal/cluster/rebalance"
 
 // maxListedQueues keeps a response below the 1 MiB that a node reads of it.
@@ -29,7 +29,7 @@ type terms struct {
 	Takes bool `json:"takes"`
 	// Room is how many more jobs the target's backlog may have.
 	Room int `json:"room"`
-	// Queues is the result of queueLengths at the owner. v0.10.0 sends none.
+	// Queues is the result of queueLengths at the owner.
 	Queues map[uint64]int `json:"queues,omitempty"`
 }
 

@@ -16,8 +16,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
 )
 
-// Path is the route at which a member says whose jobs it runs. A node of an earlier release, or without replication, responds with
-// 404 and can be taken over.
+// Path is the route at which a member says whose jobs it runs. A node without replication responds with 404
+// and can be taken over.
 const Path = "/internal/cluster/replication"
 
 // Peers is the node's cluster.
@@ -31,7 +31,7 @@ type Peers interface {
 // maxQueryBytes bounds a query, which has less than 128 bytes for each job of a page.
 const maxQueryBytes = 128 * batchJobs
 
-// query is the optional JSON body of a request to Path. Earlier releases ignore it.
+// query is the optional JSON body of a request to Path.
 type query struct {
 	Work []pendingWork `json:"work"`
 }

@@ -25,7 +25,7 @@ return call('HSET', prefix .. 'failover', me, ARGV[3] .. ARGV[4])
 `
 
 // holdersScript returns each node's ID, the time of its last renewal, its age, and its policy. The policy is void once another
-// process has the lease, because that may run an earlier release.
+// process has the lease, because that may have another policy.
 const holdersScript = `
 local list, found = call('ZRANGE', nodes, 0, -1, 'WITHSCORES'), {}
 for i = 1, #list, 2 do

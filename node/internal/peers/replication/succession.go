@@ -14,7 +14,7 @@ import (
 // A process that finds its node's lease in use asks for it. The holder sees that at its next renewal, starts nothing more, copies
 // its last changes and releases the lease. The new process then adopts exactly the jobs that are left.
 //
-// A holder whose jobs lack copies keeps the lease, as does one of an earlier release. The new process then starts as it would without
+// A holder whose jobs lack copies keeps the lease. The new process then starts as it would without
 // Valkey, and gets the lease when the holder stops.
 
 const (

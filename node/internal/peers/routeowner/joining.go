@@ -17,7 +17,7 @@ func (t *Table) unavailable() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, r := range t.peers {
-		if r != nil && r.hasShare() {
+		if r.hasShare() {
 			return true
 		}
 	}

@@ -32,7 +32,7 @@ type Report struct {
 	Draining bool `json:"draining,omitempty"`
 	// Orphans means that the node keeps calls for their clients' retries.
 	Orphans bool `json:"orphans,omitempty"`
-	// SpreadsAnswers means that the node places a chat by its ID. An older node sends every chat to its route's owner.
+	// SpreadsAnswers is always set. Without it, v0.12.0 sends every chat to its route's owner.
 	SpreadsAnswers bool `json:"spreads_answers,omitempty"`
 	// Unreachable marks the report that stands in for that of a peer whose probe has failed.
 	Unreachable bool `json:"-"`
@@ -40,9 +40,9 @@ type Report struct {
 	Claims map[string]int64 `json:"claims,omitempty"`
 	// Loads is what the node reports to other regions. Its peers pass that on for the routes that it owns.
 	Loads hop.Loads `json:"loads,omitempty"`
-	// Bases holds what limits the plain calls of each route. A route without an entry needs its owner, as all do at an older node.
+	// Bases holds what limits the plain calls of each route. A route without an entry needs its owner.
 	Bases map[string]congestion.Basis `json:"bases,omitempty"`
-	// Learned holds the latest that any member has learned about each backend of plain calls. An older node omits and ignores it.
+	// Learned holds the latest that any member has learned about each backend of plain calls.
 	Learned map[string]congestion.Learned `json:"learned,omitempty"`
 }
 
@@ -71,7 +71,7 @@ type Table struct {
 
 	mu     sync.Mutex         // guards the fields below
 	claims map[string]claim   // by target
-	peers  map[string]*Report // by ID; nil for a node of a release that places all calls by user
+	peers  map[string]*Report // by ID
 	joined bool               // Joining has found no peer to wait for
 }
 
@@ -147,9 +147,9 @@ func (t *Table) Report() *Report {
 	return r
 }
 
-// Observe records the report of a peer. It is nil if the peer has responded without one.
+// Observe records the report of a peer.
 func (t *Table) Observe(id string, r *Report) {
-	if r != nil && t.cfg.MergeLearned != nil {
+	if t.cfg.MergeLearned != nil {
 		t.cfg.MergeLearned(r.Learned)
 	}
 	t.mu.Lock()
@@ -164,39 +164,12 @@ func (t *Table) Forget(id string) {
 	delete(t.peers, id)
 }
 
-// Supported reports whether all peers that respond can place calls by their target.
-func (t *Table) Supported() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, r := range t.peers {
-		if r == nil {
-			return false
-		}
-	}
-	return true
-}
-
-// SpreadsAnswers reports whether all peers that respond place a chat by its ID.
-func (t *Table) SpreadsAnswers() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, r := range t.peers {
-		if r == nil || !r.Unreachable && !r.SpreadsAnswers {
-			return false
-		}
-	}
-	return true
-}
-
 // PingsAlone reports whether nothing has lately limited a route's plain calls, at any member that responds. own is this node's basis.
 func (t *Table) PingsAlone(route string, own congestion.Basis) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	basis := own
 	for _, r := range t.peers {
-		if r == nil {
-			return false
-		}
 		if !r.Unreachable {
 			basis = max(basis, basisIn(r.Bases, route))
 		}

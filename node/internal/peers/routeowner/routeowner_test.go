@@ -64,25 +64,6 @@ func TestClaimEnds(t *testing.T) {
 	}
 }
 
-func TestSupportNeedsEveryPeerThatResponds(t *testing.T) {
-	table := New(Config{})
-	for _, step := range []struct {
-		name string
-		do   func()
-		want bool
-	}{
-		{"current peer", func() { table.Observe("a", &Report{}) }, true},
-		{"older peer", func() { table.Observe("b", nil) }, false},
-		{"it stops", func() { table.Observe("b", &Report{Unavailable: true}) }, true},
-		{"it returns", func() { table.Observe("b", nil) }, false},
-		{"it leaves", func() { table.Forget("b") }, true},
-	} {
-		if step.do(); table.Supported() != step.want {
-			t.Errorf("%s: want %v", step.name, step.want)
-		}
-	}
-}
-
 func TestPingsAloneNeedsEveryMember(t *testing.T) {
 	web := func(b congestion.Basis) map[string]congestion.Basis { return map[string]congestion.Basis{"web": b} }
 	for name, c := range map[string]struct {
@@ -90,11 +71,11 @@ func TestPingsAloneNeedsEveryMember(t *testing.T) {
 		peer *Report
 		want bool
 	}{
-		"a peer has pinged":     {congestion.Untried, &Report{Bases: web(congestion.PingsAlone)}, true},
-		"nobody has pinged":     {congestion.Untried, &Report{Bases: web(congestion.Untried)}, false},
-		"a peer has a limit":    {congestion.PingsAlone, &Report{Bases: web(congestion.OtherLimit)}, false},
-		"a peer is older":       {congestion.PingsAlone, &Report{}, false},
-		"a peer is unreachable": {congestion.PingsAlone, &Report{Unreachable: true}, true},
+		"a peer has pinged":      {congestion.Untried, &Report{Bases: web(congestion.PingsAlone)}, true},
+		"nobody has pinged":      {congestion.Untried, &Report{Bases: web(congestion.Untried)}, false},
+		"a peer has a limit":     {congestion.PingsAlone, &Report{Bases: web(congestion.OtherLimit)}, false},
+		"a peer lacks the route": {congestion.PingsAlone, &Report{}, false},
+		"a peer is unreachable":  {congestion.PingsAlone, &Report{Unreachable: true}, true},
 	} {
 		table := New(Config{})
 		table.Observe("peer", c.peer)
@@ -116,7 +97,9 @@ func TestLearningNodeYieldsOnlyToAPeerWithAShare(t *testing.T) {
 	} {
 		learning := true
 		table := New(Config{SelfID: "self", Unavailable: func() bool { return false }, Learning: func() bool { return learning }})
-		table.Observe("peer", c.peer)
+		if c.peer != nil {
+			table.Observe("peer", c.peer)
+		}
 		_, chosen := table.Choose(gpu, []cluster.Member{{ID: "self"}})
 		if r := table.Report(); !r.Learning || r.Unavailable != c.unavailable || chosen == c.unavailable {
 			t.Errorf("%s: the node reports %+v, and chooses itself: %v", name, r, chosen)
@@ -131,21 +114,8 @@ func TestLearningNodeYieldsOnlyToAPeerWithAShare(t *testing.T) {
 	}
 }
 
-func TestChatsStayAtTheOwnerWhileAnOlderMemberResponds(t *testing.T) {
-	current := New(Config{Unavailable: func() bool { return false }}).Report()
-	for name, c := range map[string]struct {
-		peer *Report
-		want bool
-	}{
-		"this release":     {peer: current, want: true},
-		"an older release": {peer: &Report{}},
-		"a dead member":    {peer: &Report{Unreachable: true}, want: true},
-	} {
-		table := New(Config{})
-		table.Observe("current", current)
-		table.Observe("other", c.peer)
-		if got := table.SpreadsAnswers(); got != c.want {
-			t.Errorf("%s: got %v", name, got)
-		}
+func TestV0120LearnsThatChatsAreSpread(t *testing.T) {
+	if !New(Config{Unavailable: func() bool { return false }}).Report().SpreadsAnswers {
+		t.Error("the report lacks SpreadsAnswers")
 	}
 }
