@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 	"github.com/aquifer-fleet/aquifer/internal/network/sends"
 )
@@ -71,10 +70,8 @@ func (t *forwarding) toOwner(m Member) int {
 		}
 		return 0
 	}
-	// A relayed 404 or 413 has an OwnerHeader. One without it comes from a node with another configuration, as does the
-	// 400 of a node that has WebSockets off.
-	unserved := resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusRequestEntityTooLarge ||
-		resp.StatusCode == http.StatusBadRequest && httpcopy.IsWebSocket(t.call.Header)
+	// A relayed 404 or 413 has an OwnerHeader. One without it comes from a node with another configuration.
+	unserved := resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusRequestEntityTooLarge
 	if t.call.Transparent && unserved && resp.Header.Get(OwnerHeader) == "" {
 		resp.discard()
 		t.unserved = true

@@ -172,14 +172,9 @@ func (h *handler) changeInRegions(r *http.Request, c change, cursors map[string]
 	return result
 }
 
-// changeInRegion sends the client's request to another region, with the scope that every release knows.
+// changeInRegion sends the client's request to another region.
 func (h *handler) changeInRegion(r *http.Request, c change, region, cursor string) (o jobOutcome, err error) {
 	params := r.URL.Query()
-	for _, name := range []string{"target", "receiver"} {
-		if params.Has(name) {
-			params.Set(name, c.filter.params.Get(name)) // as a host
-		}
-	}
 	params.Set("scope", string(fanout.Region))
 	params.Set("cursor", cursor)
 	if user := c.filter.query.UserID; user != "" { // it may come from the token

@@ -20,9 +20,6 @@ const (
 	maxLimit     = 200
 )
 
-// scopeNode is a value of the parameter scope.
-const scopeNode = string(fanout.Node)
-
 // anyReceiver selects the jobs that have a webhook. A filter that changes pending webhooks always has a receiver.
 const anyReceiver = "*"
 

@@ -53,8 +53,7 @@ func (h lookup) response(w http.ResponseWriter, r *http.Request) int {
 	r = r.Clone(r.Context())
 	r.Header.Set(apiKeyHeader, cmp.Or(routing.APIKey(r.Header), r.Header.Get(apiKeyHeader)))
 	if _, fromPeer := cluster.HopOf(r); !fromPeer {
-		presented := routing.Presented(r.Header) // v0.10.0 skips its check if the header is empty
-		r.Header.Set(credentialsHeader, cmp.Or(string(presented), "none"))
+		r.Header.Set(credentialsHeader, string(routing.Presented(r.Header)))
 	}
 	waiter := h.Clients.NewWaiter(nil)
 	defer waiter.Leave()

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/wire/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/crosssite"
@@ -14,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/forwarded"
@@ -94,7 +96,7 @@ func (h *handler) runHop(w http.ResponseWriter, r *http.Request, route *routing.
 		return writeViaResponse(w, r, got)
 	}
 	status := statusClientClosed
-	client.Transfer.Interim = interimTo(w, r)
+	client.Transfer.Interim = httpcopy.NewInterim(w, relay.IsNodeState)
 	got, err := h.Via.ServeWeb(r.Context(), route, client, s.Request, func(got routes.Result) bool {
 		h.markHop(w.Header(), route, !got.NotExecuted(nil))
 		status = got.Response.Status

@@ -56,7 +56,7 @@ func (h *handler) runWeb(
 	w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request, t sink.Transfer,
 ) (got routes.Result, status int, err error) {
 	client := routes.ClientOf(w, r)
-	t.Interim, t.Private = interimTo(w, r), route.Proxies.PrivateConn(r)
+	t.Interim, t.Private = httpcopy.NewInterim(w, relay.IsNodeState), route.Proxies.PrivateConn(r)
 	client.Transfer, client.MayMove = t, h.ViaOwner != nil && t.Upload == nil && !cluster.Forwarded(r.Context())
 	if a, repeat := h.beginAnswer(r, q, t.Upload != nil); repeat {
 		status, err = h.joinAnswer(w, r, a)
@@ -74,15 +74,6 @@ func (h *handler) runWeb(
 		return writeResponse(w, r, got.Response)
 	})
 	return got, status, err
-}
-
-// interimTo returns the Interim of a web request, or nil if a node of an older release has sent it. That node would pass a 103 on to a proxy
-// that cannot take it, and httpcopy.SpellingHeader on to the client. Only newer nodes state the count of sends.
-func interimTo(w http.ResponseWriter, r *http.Request) *httpcopy.Interim {
-	if _, fromNode := cluster.HopOf(r); fromNode && r.Header[sends.Header] == nil {
-		return nil
-	}
-	return httpcopy.NewInterim(w, relay.IsNodeState)
 }
 
 // forwardWeb is ViaOwner for a web request.

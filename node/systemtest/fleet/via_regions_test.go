@@ -167,7 +167,7 @@ func TestViaRelaysTheErrorOfAnotherRegionsBackend(t *testing.T) {
 
 func TestViaSendsNoHopToANodeThatReportsNoLoad(t *testing.T) {
 	fixture.PlaySpill(t, fixture.ThreeRegions(), func(t *testing.T, s *fixture.SpillFleet) {
-		older := s.Fleet.Target("older.test") // responds to a probe as an earlier release does
+		older := s.Fleet.Target("older.test") // responds to a probe without its load
 		s.Nodes["iad"].Stop()
 		s.Net.Point("iad.test", older.Machine)
 		s.GPUs["ord"].Stop()
@@ -179,7 +179,7 @@ func TestViaSendsNoHopToANodeThatReportsNoLoad(t *testing.T) {
 			}, r.Path)
 		}
 		if got := older.Requests(); len(got) == 0 || slices.ContainsFunc(got, isCall) {
-			t.Errorf("the older node got %+v", got)
+			t.Errorf("the node got %+v", got)
 		}
 	})
 }

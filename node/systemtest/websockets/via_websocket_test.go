@@ -85,21 +85,6 @@ func TestViaCarriesAWebSocketToItsOwner(t *testing.T) {
 	}, socketRoute)
 }
 
-func TestViaServesAWebSocketLocallyIfAnOlderOwnerRejectsIt(t *testing.T) {
-	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
-		s := fixture.NewEchoStage(t, r.Fleet)
-		owner, other := socketOwner(s, r)
-		owner.Stop()
-		older := nodetest.NewServer(owner.Machine, "80")
-		defer older.Stop()
-		older.Reply(nodetest.Status(400))
-		s.OpenViaSocket(other)
-		if !slices.ContainsFunc(older.Requests(), func(q nodetest.Request) bool { return q.Header.Get("Upgrade") == "websocket" }) {
-			t.Error("the owner got no handshake")
-		}
-	}, socketRoute)
-}
-
 func TestViaRetriesAThrottledHandshakeAndRelaysARefusal(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		b := fixture.NewWSStage(t, s.Fleet)

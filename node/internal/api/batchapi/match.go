@@ -14,11 +14,11 @@ import (
 // reservedSegment precedes the paths that the node serves on every route, and that never reach the provider.
 const reservedSegment = "/_aquifer"
 
-// The creation of a batch is forwarded with forwardedMark after the route's name, and with a path that ends in forwardedEnd. An
-// owner without batches, which would pass the request to the provider, finds no such route. This node then runs the batch.
 const (
-	forwardedMark = ".batches"
-	forwardedEnd  = reservedSegment + "/batches"
+	// forwardedEnd ends the path at which the creation of a batch is forwarded.
+	forwardedEnd = reservedSegment + "/batches"
+	// v0120Mark follows the route's name in such a path from v0.12.0.
+	v0120Mark = ".batches"
 )
 
 var (
@@ -38,7 +38,7 @@ func (a *API) Match(routes routing.Table, r *http.Request) *Call {
 	u.RawPath = routing.EscapeRawPath(u.RawPath)
 	name, path, _ := strings.Cut(strings.TrimPrefix(u.EscapedPath(), routing.Prefix), "/")
 	if hop, _ := cluster.HopOf(r); hop.Forwarded && r.Method == http.MethodPost && strings.HasSuffix(u.Path, forwardedEnd) {
-		name = strings.TrimSuffix(name, forwardedMark)
+		name = strings.TrimSuffix(name, v0120Mark)
 	}
 	route := routes[name]
 	if route == nil || httpcopy.IsWebSocket(r.Header) {
@@ -66,7 +66,7 @@ func (c *Call) path(end string) string { return routing.Prefix + c.route.Name + 
 // forwarded returns the creation of a batch as the tenant's owner gets it.
 func (c *Call) forwarded() *http.Request {
 	r := c.r.Clone(c.r.Context())
-	r.URL.RawPath = routing.Prefix + c.route.Name + forwardedMark + c.prefix + forwardedEnd
+	r.URL.RawPath = c.path(forwardedEnd)
 	r.URL.Path, _ = url.PathUnescape(r.URL.RawPath) // the prefix comes from URL.EscapedPath
 	return r
 }

@@ -86,9 +86,7 @@ func (n *testNode) start() {
 	never := func() bool { return false }
 	owners := routeowner.New(routeowner.Config{SelfID: n.id, Unavailable: never})
 	s := New(Config{SelfID: n.id, Store: n, Peers: n, RouteOwners: owners, Draining: never, Logger: slog.New(slog.DiscardHandler)})
-	if !n.old.Load() {
-		s.Ordered = n.ordered
-	}
+	s.Ordered = n.ordered
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	n.service.Store(s)

@@ -182,8 +182,8 @@ func TestOnlyAValidCopyRulesOutAHolder(t *testing.T) {
 	group(t, 4, func(t *testing.T, nodes []*testNode) {
 		key := keyOf("ada", "1")
 		nodes[1].submit(key, "accepted", 0)
-		nodes[2].old.Store(true)
-		time.Sleep(probeInterval)
+		nodes[2].hang()
+		time.Sleep(copyTTL + probeInterval)
 		isNonHolder := nodes[0].service.Load().NonHolders(key.Key())
 		for id, want := range map[string]bool{"b": false, "c": false, "d": true, "stranger": false} {
 			if got := isNonHolder(id); got != want {
