@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/cafile"
+	"github.com/aquifer-fleet/aquifer/internal/network/egress"
 )
 
 // regionTransport sends the requests to other regions. An http.Transport cannot drop one connection without cutting its request, so
@@ -35,9 +36,7 @@ func (t *regionTransport) build() *http.Transport {
 		ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 		defer cancel()
 		conn, err := t.dial(ctx, network, address)
-		if followed, ok := conn.(interface{ OnRetire(func()) }); ok {
-			followed.OnRetire(func() { t.retire(next) })
-		}
+		egress.OnRetire(conn, func() { t.retire(next) })
 		return conn, err
 	}
 	return next

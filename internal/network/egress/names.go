@@ -196,11 +196,13 @@ func (c *conn) remoteIP() netip.Addr {
 	return tcp.AddrPort().Addr().WithZone("").Unmap()
 }
 
-// OnRetire has f called after each lookup for as long as the connection is open and retired. f must keep further requests from it.
-// It is for the callers of Client.Dial, and keeps the connection's name in use.
-func (c *conn) OnRetire(f func()) {
-	c.onRetire.Store(&f)
-	c.external.Store(true)
+// OnRetire has f called after each lookup for as long as a connection from Client.Dial is open and retired. f must keep
+// further requests from it. OnRetire keeps the connection's name in use, and ignores any other connection.
+func OnRetire(dialed net.Conn, f func()) {
+	if c, ok := dialed.(*conn); ok {
+		c.onRetire.Store(&f)
+		c.external.Store(true)
+	}
 }
 
 func (c *conn) retire() {

@@ -272,7 +272,7 @@ func TestNameOfADialedConnectionStaysInUse(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer z.stops[0]()
-		c.(*conn).OnRetire(sync.OnceFunc(func() { close(retired) }))
+		OnRetire(c, sync.OnceFunc(func() { close(retired) }))
 		z.point(newAddress)
 		select {
 		case <-retired:
