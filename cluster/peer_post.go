@@ -25,7 +25,7 @@ func (f *Forwarder) Vanished() (ids []string) {
 }
 
 // Post sends a signed JSON request to one member and returns the response body, up to 1 MiB. Any status but 200 is an error.
-// That of a 404, which an earlier release gives for a path that it lacks, wraps errors.ErrUnsupported. id may be one of Vanished.
+// That of a 404, which a node gives for a path that it lacks, wraps errors.ErrUnsupported. id may be one of Vanished.
 func (f *Forwarder) Post(ctx context.Context, id, path string, body []byte) ([]byte, error) {
 	set := f.Owners.candidates.get()
 	if m, ok := set.member(id); ok {

@@ -100,7 +100,7 @@ func (h *handler) callResult(w http.ResponseWriter, r *http.Request) int {
 	w.Header().Set("Cache-Control", "no-store")
 	query := url.Values{"user_id": {routing.UserOf(r.Header)}, "idempotent_key": {name}}
 	r = r.Clone(r.Context())
-	r.URL.Path, r.URL.RawPath, r.URL.RawQuery = "/results", "", query.Encode() // peers of every release serve this
+	r.URL.Path, r.URL.RawPath, r.URL.RawQuery = "/results", "", query.Encode()
 	return h.withSecondLookup(lookup.result)(w, r)
 }
 
