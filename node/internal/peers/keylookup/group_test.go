@@ -1,6 +1,8 @@
 package keylookup
 
 import (
+	"context"
+	"errors"
 	"runtime"
 	"strconv"
 	"strings"
@@ -107,4 +109,20 @@ func TestOverloadedNodeDoesNotBlameItsWitnesses(t *testing.T) {
 		}
 		others[0].submit(keyOf("bob", "1"), "accepted", maxWaits*announceTimeout)
 	})
+}
+
+func TestResponseMustHaveWhatWasAskedFor(t *testing.T) {
+	for name, q := range map[string]request{"a group": {Keys: make([]wireKey, 2)}, "a probe": {Summary: new(cursor)}} {
+		s := New(Config{SelfID: "a", Peers: emptyResponder{}})
+		if _, o := s.post(t.Context(), newPeer("b"), q, time.Second); !errors.Is(o.err, errIncomplete) {
+			t.Errorf("%s: got %+v", name, o)
+		}
+	}
+}
+
+// emptyResponder is a server at a member's address that is no node.
+type emptyResponder struct{ Peers }
+
+func (emptyResponder) Post(context.Context, string, string, []byte) ([]byte, error) {
+	return []byte("{}"), nil
 }
