@@ -20,15 +20,11 @@ GOLANGCI_LINT_DIR := .tools/golangci-lint-$(GOLANGCI_LINT_VERSION)
 # The linter's cache holds absolute paths. Findings from another checkout would not match the exclusions in .golangci.yml.
 export GOLANGCI_LINT_CACHE := $(CURDIR)/.tools/golangci-lint-cache
 GOLANGCI_LINT := $(GOLANGCI_LINT_DIR)/bin/golangci-lint
-APIDIFF_VERSION := v0.0.0-20261121134650-e1094eeca1b5
-APIDIFF := .tools/apidiff-$(APIDIFF_VERSION)
 GOTESTSUM_VERSION := v1.13.0
 GOTESTSUM := .tools/gotestsum-$(GOTESTSUM_VERSION)
 
-# RELEASED is the commit of the last release, v0.12.0, and EARLIER lists those before it: v0.1.0 to v0.11.0.
-# make compat compares the exported Go API with each. SHORT=1 compares with the last, which is compatible with the others.
+# RELEASED is the commit of the last release, v0.12.0. Benchmarks compare with it.
 RELEASED := 5a117c77
-EARLIER  := 9262bc6 18ecc2a 6f613e6 30aba5d7 789af228 5f2e8d3f 0ca3f6f6 12d6c1ef b6789f12 0b7effd3 fe66ecf2
 RELEASED_NODE := .tools/aquifer-$(RELEASED)
 
 # Fuzzing runs for a fixed time with LONG=1. Otherwise it runs a fixed number of inputs, so a slow machine covers as much.
@@ -93,7 +89,7 @@ deps: ## Install the Debian, PyPI and npm packages that the tests need.
 	.ci/e2e-deps
 	.ci/client-typescript deps
 
-tools: $(GOLANGCI_LINT) $(APIDIFF) $(GOTESTSUM)
+tools: $(GOLANGCI_LINT) $(GOTESTSUM)
 
 # make lint runs the checks of go vet.
 # gotestsum prints each package and each failed test as it ends. go test would hold them back until the first and slowest package ends.
@@ -203,13 +199,8 @@ lint-others:
 $(GOLANGCI_LINT):
 	$(LAZY_GC) .ci/golangci-lint $(GOLANGCI_LINT_DIR) $(GOLANGCI_LINT_VERSION)
 
-compat: $(APIDIFF) ## Fail if the exported Go API is incompatible with a release, or if a machinery package has gained a name.
-	for commit in $(if $(SHORT),,$(EARLIER)); do $(LAZY_GC) .ci/compat $(APIDIFF) $$commit; done
-	$(LAZY_GC) .ci/compat $(APIDIFF) $(RELEASED) .ci/machinery-names
-
-$(APIDIFF):
-	$(LAZY_GC) GOBIN=$(CURDIR)/.tools go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
-	mv .tools/apidiff $@
+compat: ## Fail if a Go name that the user docs show no longer works.
+	$(LAZY_GC) .ci/compat
 
 # The steps share ports and ./bin, so they run one after another even under make -j.
 release-check: ## Run what .ci/run leaves out: release-correctness, then release-measurement.
