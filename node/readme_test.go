@@ -32,7 +32,7 @@ func TestReferenceIsGenerated(t *testing.T) {
 		{"guides/webhooks.md", "webhook states", constants(t, fileDeclaring(t, "job", "WebhookState"), "WebhookState", "State")},
 		{"guides/results.md", "gap reasons", constants(t, fileDeclaring(t, "events", "GapReason"), "GapReason", "Reason")},
 		{"guides/results.md", "closing reasons", constants(t, fileDeclaring(t, "events", "ClosingReason"), "ClosingReason", "Reason")},
-		{"guides/proxy.md", "fallback reasons", constants(t, fileDeclaring(t, "proxy", "Reason"), "Reason", "Reason")},
+		{"guides/proxy.md", "fallback reasons", constants(t, fileDeclaring(t, "internal/routes/proxy", "Reason"), "Reason", "Reason")},
 		{"reference/metrics.md", "metrics", metricsTable(t)},
 	} {
 		page := readPage(t, part.page)
@@ -131,7 +131,7 @@ func rowsOf(t *testing.T, page, heading string) (rows [][]string) {
 
 // The table of errors matches the one in the doc comment of package api. A test in that package checks the comment against real responses.
 func TestReferenceOfErrors(t *testing.T) {
-	doc, err := os.ReadFile("api/doc.go")
+	doc, err := os.ReadFile("internal/api/doc.go")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,7 +230,7 @@ func TestReferenceIsComplete(t *testing.T) {
 		}
 	}
 	names := map[string]string{} // maps each name to the source file that uses it
-	for _, pattern := range []string{"api/*.go", "webhook/*.go", "dispatch/*.go", "job/decode.go", "job/text.go"} {
+	for _, pattern := range []string{"internal/api/*.go", "internal/apiwire/*.go", "internal/worker/webhook/*.go", "internal/dispatch/*.go", "job/decode.go", "job/text.go"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: %d files, %v", pattern, len(files), err)
