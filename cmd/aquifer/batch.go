@@ -23,7 +23,7 @@ type batchCommand struct {
 	File   nonEmpty `arg:"" help:"A table (CSV, .xlsx, JSON or JSON lines), or the batch requests of OpenAI, Azure or Anthropic; - is standard input."`
 	Output nonEmpty `short:"o" required:"" placeholder:"FILE" help:"File for the results. What earlier runs with this output have paid for is not sent again."`
 
-	Encoding textfile.Encoding `placeholder:"NAME" help:"Code page of an input that is not Unicode, such as big5, shift_jis or windows-1250."`
+	Encoding textfile.Encoding `placeholder:"NAME" help:"Code page of an input that is not UTF-8, such as windows-1252, big5 or shift_jis."`
 
 	Rows      promptFlags    `embed:"" group:"For a table:"`
 	Temporary temporaryFlags `embed:"" group:"On a temporary node, which aquifer run shares:"`

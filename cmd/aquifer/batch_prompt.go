@@ -16,6 +16,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/batchrun"
+	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 )
 
 // longestAnswer is the largest --max-tokens that may be meant for one answer.
@@ -53,9 +54,9 @@ func (c *batchCommand) prompt(p *process) (prompt batchrun.Prompt, err error) {
 	if route == string(batchrun.Anthropic) {
 		prompt.API = batchrun.Anthropic
 	}
-	template, templateErr := c.readTextFlag("--prompt-file", f.PromptFile)
-	system, systemErr := c.readTextFlag("--system-file", f.SystemFile)
-	schema, schemaErr := c.readTextFlag("--schema", f.Schema)
+	template, templateErr := readTextFlag("--prompt-file", f.PromptFile)
+	system, systemErr := readTextFlag("--system-file", f.SystemFile)
+	schema, schemaErr := readTextFlag("--schema", f.Schema)
 	if err := cmp.Or(templateErr, systemErr, schemaErr); err != nil {
 		return prompt, err
 	}
@@ -70,17 +71,18 @@ func (c *batchCommand) prompt(p *process) (prompt batchrun.Prompt, err error) {
 }
 
 // readTextFlag returns the text of a flag's file without its last line end, or "" if the flag is not set.
-func (c *batchCommand) readTextFlag(flag string, path nonEmpty) (string, error) {
+func readTextFlag(flag string, path nonEmpty) (string, error) {
 	if path == "" {
 		return "", nil
 	}
 	text, err := os.ReadFile(string(path))
-	if err == nil {
-		text, err = c.Encoding.Decode(text)
+	if err != nil {
+		return "", fail(exitUsage, "%s: %v", flag, err)
 	}
+	text, err = textfile.DecodeStrict(text) // --encoding describes only the input, which often comes from another program
 	switch {
 	case err != nil:
-		return "", fail(exitUsage, "%s: %v", flag, err)
+		return "", fail(exitUsage, "%s %s: %v", flag, path, err)
 	case strings.TrimSpace(string(text)) == "":
 		return "", fail(exitUsage, "%s must be a file with text, got the empty file %s", flag, path)
 	}

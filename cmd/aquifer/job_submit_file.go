@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -57,7 +58,7 @@ func (c *submitCommand) submitFile(p *process, node *client.Client) error {
 	f := &fileSubmitter{submitCommand: c, process: p, node: node, nextLine: max(c.FromLine, 1), reported: time.Now()}
 	f.overrides, f.results = overrides, resultPrinter{node: node, bodies: bodyReader{node, p.stderr}, out: p.stdout}
 	if f.file, err = openJobFile(bufio.NewReader(in)); err != nil {
-		return fail(exitUsage, "--file: %w", err)
+		return fail(exitUsage, "--file %s: %w", c.File, err)
 	}
 	if err := f.submitLines(); err != nil {
 		f.progress(fmt.Sprintf("stopped; continue with --from-line %d", f.nextLine))
@@ -105,6 +106,14 @@ func (f *fileSubmitter) submitLines() error {
 
 // appendJob adds the job on a line to the batch, or reports why the line is invalid.
 func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []fileJob {
+	if !utf8.Valid(text) {
+		name := string(f.File)
+		if name == "-" {
+			name = "the input"
+		}
+		f.reject(line, fmt.Errorf("the job has bytes that are not UTF-8; save %s as UTF-8", name))
+		return batch
+	}
 	r, err := readRequest(bytes.NewReader(f.overrides.withUser(text)))
 	if err != nil {
 		f.reject(line, err)

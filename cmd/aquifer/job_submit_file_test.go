@@ -101,6 +101,7 @@ func TestJobFileForms(t *testing.T) {
 		"invalid element":  {"[[]," + b + "]", "job 1: invalid json: the body must be an object, got [\n2\tb\n"},
 		"truncated array":  {"[" + a + ",", "--file: job 2: "},
 		"UTF-16":           {"\xff\xfe" + strings.Join(strings.Split(a, ""), "\x00") + "\x00", "1\ta\n"},
+		"Windows-1252":     {"{\"user_id\":\"Jos\xe9\"}\n" + b, "line 1: the job has bytes that are not UTF-8; save in as UTF-8\n2\tb\n"},
 		"wrapped array":    {`{"jobs": [` + a + ",\r" + b + "]}", "1\ta\n2\tb\n"},
 	} {
 		node, err := client.New("http://node.test", client.InProcess(&busyNode{start: time.Now(), known: map[string]bool{}, failAt: -1}))
@@ -108,7 +109,7 @@ func TestJobFileForms(t *testing.T) {
 			t.Fatal(err)
 		}
 		var out strings.Builder
-		f := &fileSubmitter{submitCommand: &submitCommand{}, process: &process{stdout: &out, stderr: &out}, node: node}
+		f := &fileSubmitter{submitCommand: &submitCommand{File: "in"}, process: &process{stdout: &out, stderr: &out}, node: node}
 		if f.file, err = openJobFile(bufio.NewReader(strings.NewReader(c.file))); err == nil {
 			err = f.submitLines()
 		}

@@ -94,7 +94,7 @@ func editTokenFile(path string, edit func(tokenfile.File) tokenfile.File) error 
 	}
 	lines, err := tokenfile.Parse(old)
 	if err != nil {
-		return err
+		return fmt.Errorf("%s: %w", path, err)
 	}
 	if err := overwrite(f, edit(lines).Bytes(), len(old)); err != nil {
 		return errors.Join(err, overwrite(f, old, 0)) // a full disk must not leave half a token

@@ -12,6 +12,18 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/disk/tokenfile"
 )
 
+func TestEditKeepsACommentThatIsNotUTF8(t *testing.T) {
+	const old = "one # Jos\xe9\n"
+	path := filepath.Join(t.TempDir(), "tokens")
+	if err := os.WriteFile(path, []byte(old), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	err := editTokenFile(path, func(f tokenfile.File) tokenfile.File { return append(f, "two") })
+	if got, _ := os.ReadFile(path); string(got) != old+"two\n" || err != nil {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
 func TestConcurrentEditsOfATokenFileAllReachItsOtherLinks(t *testing.T) {
 	path, link := filepath.Join(t.TempDir(), "tokens"), filepath.Join(t.TempDir(), "link")
 	if err := os.WriteFile(path, []byte("\xff\xfea\x00"), 0o600); err != nil { // UTF-16, without a line ending

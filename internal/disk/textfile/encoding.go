@@ -1,17 +1,15 @@
 package textfile
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"strings"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/ianaindex"
 	"golang.org/x/text/encoding/unicode"
@@ -19,10 +17,7 @@ import (
 )
 
 // Encoding is a code page that the user has named. The zero value names none.
-type Encoding struct {
-	name     string
-	codePage encoding.Encoding
-}
+type Encoding struct{ codePage encoding.Encoding }
 
 var (
 	windowsName = regexp.MustCompile(`^(?:cp|windows|win|ms)?-?(\d+)$`)
@@ -43,54 +38,53 @@ func (e *Encoding) UnmarshalText(text []byte) error {
 	if codePage == nil || codePage == encoding.Replacement {
 		return fmt.Errorf("must be an encoding such as windows-1250, cp850, shift_jis, gbk, big5 or euc-kr, got %q", text)
 	}
-	*e = Encoding{string(text), codePage}
+	if codePage == unicode.UTF8 { // its decoder would make a file's own U+FFFD look like an invalid byte
+		codePage = nil
+	}
+	e.codePage = codePage
 	return nil
 }
 
-// Decode is like the function Decode, but reads a file that is not Unicode in e. Without e, that file must be Western text.
-func (e Encoding) Decode(file []byte) ([]byte, error) {
-	if utf8.Valid(file) {
-		e = Encoding{}
-	}
-	r, err := e.NewReader(bytes.NewReader(file))
-	if err != nil {
-		return nil, err
-	}
-	var fallback windows1252
-	text, err := io.ReadAll(transform.NewReader(r, &fallback))
-	return text, cmp.Or(err, fallback.check())
+// EncodingError reports the first line of a file that is not valid in the file's encoding.
+type EncodingError struct {
+	Line int
+	// Named is set if the user has named the encoding. Otherwise it is UTF-8.
+	Named bool
 }
 
-// convert returns the text in UTF-8. It keeps a file that has been saved as UTF-8 since the user named its encoding.
-func (e Encoding) convert(file io.Reader) io.Reader {
-	byChance := 8 // so many continuation bytes may be valid UTF-8 in a double-byte code page
-	if _, singleByte := e.codePage.(*charmap.Charmap); singleByte {
-		byChance = 0
+func (e EncodingError) Error() string {
+	expected := "UTF-8"
+	if e.Named {
+		expected = "in the code page of --encoding"
 	}
-	in := bufio.NewReaderSize(file, headBytes)
-	head, _ := in.Peek(headBytes) // the first read returns the error again
-	if len(head) == headBytes {
-		head = head[:bytes.LastIndexByte(head, '\n')+1]
-	}
-	switch {
-	case e.codePage == unicode.UTF8: // replaces the characters that an export has cut
-		return e.codePage.NewDecoder().Reader(in)
-	case bytes.HasPrefix(head, []byte(ByteOrderMark)), utf8.Valid(head) && len(head)-utf8.RuneCount(head) > byChance:
-		return in
-	}
-	return transform.NewReader(in, strictDecoder{e.codePage.NewDecoder(), e.name})
+	return fmt.Sprintf("line %d has bytes that are not %s; save the file as UTF-8", e.Line, expected)
 }
 
-// strictDecoder fails where its decoder would replace invalid bytes.
-type strictDecoder struct {
-	transform.Transformer
-	name string
+// validator is a transform.Transformer that copies decoded text up to its first invalid byte, and then returns an EncodingError.
+type validator struct {
+	named bool // the decoder of a code page has replaced each invalid byte with U+FFFD
+	lines int
 }
 
-func (d strictDecoder) Transform(dst, src []byte, atEOF bool) (written, read int, err error) {
-	written, read, err = d.Transformer.Transform(dst, src, atEOF)
-	if at := bytes.Index(dst[:written], []byte(string(utf8.RuneError))); at >= 0 {
-		return at, read, fmt.Errorf("the file must be in the --encoding %s, got invalid bytes after %q", d.name, dst[max(at-20, 0):at])
+func (v *validator) Reset() { v.lines = 0 }
+
+func (v *validator) Transform(dst, src []byte, atEOF bool) (written, read int, err error) {
+	n, _, err := encoding.UTF8Validator.Transform(dst, src, atEOF)
+	if v.named {
+		if at := bytes.IndexRune(dst[:n], utf8.RuneError); at >= 0 {
+			n = at
+			err = encoding.ErrInvalidUTF8
+		}
 	}
-	return written, read, err
+	v.lines += bytes.Count(dst[:n], []byte("\n"))
+	if errors.Is(err, encoding.ErrInvalidUTF8) {
+		err = EncodingError{Line: v.lines + 1, Named: v.named}
+	}
+	return n, n, err
+}
+
+// check returns an EncodingError unless text from Decode is valid UTF-8.
+func check(text []byte) error {
+	_, _, err := transform.Bytes(new(validator), text)
+	return err
 }

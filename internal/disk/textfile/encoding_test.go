@@ -1,11 +1,11 @@
 package textfile
 
 import (
+	"errors"
 	"io"
 	"strings"
 	"testing"
-
-	"golang.org/x/text/encoding/charmap"
+	"testing/iotest"
 )
 
 func readAs(t *testing.T, name, file string) (string, error) {
@@ -14,7 +14,7 @@ func readAs(t *testing.T, name, file string) (string, error) {
 	if err := e.UnmarshalText([]byte(name)); err != nil {
 		t.Fatal(err)
 	}
-	r, _ := e.NewReader(strings.NewReader(file))
+	r, _ := NewStrictReader(iotest.OneByteReader(strings.NewReader(file)), e)
 	text, err := io.ReadAll(r)
 	return string(text), err
 }
@@ -31,51 +31,34 @@ func TestOtherCodePagesNeedTheirName(t *testing.T) {
 		if got, err := readAs(t, name, file); got != "text\n"+text || err != nil {
 			t.Errorf("%s: got %q, %v", name, got, err)
 		}
-		if !strings.Contains(readTable(file), "--encoding") {
-			t.Errorf("%s passes for Windows-1252", name)
+		if !strings.Contains(readTable(file), "line 2 has bytes that are not UTF-8") {
+			t.Errorf("%s passes for UTF-8", name)
 		}
 	}
 }
 
-func TestAnotherCodePageIsFoundAtTheEndOfALongFile(t *testing.T) {
-	if file := "text\n" + strings.Repeat(strings.Repeat(" ", 64)+"\n", headBytes/64) + "\xab\xdc\xa6\x6e"; !strings.Contains(readTable(file), "--encoding") {
-		t.Error("Big5 passes for Windows-1252")
-	}
-}
-
-func TestWesternTextIsReadWithoutAName(t *testing.T) {
-	for _, text := range []string{
-		"„Fuß“ und Größe", "«\u00a0été\u00a0» à l’hôtel", "¿Qué? ¡Sí! 1ª nº 3", "informações", "Það þýðir", "col·lecció", "hyvää yötä",
-		"20°C ±2 5µm 3m² ½kg 4×4 £5m €3 §2 ©Acme", "NESCAFÉ® it´s so—so…ok", "na hÉireann", "Müller-Sørensen", "£££ ¥¥¥",
-		"NºCliente MªJosé 1ºandar £bn", "Malmö–København",
-	} {
-		if got := readTable(encoded(charmap.Windows1252, "text\n"+text)); got != "text 2:"+text {
-			t.Errorf("%s: got %q", text, got)
+func TestByteOrderMarkOverridesTheNamedEncoding(t *testing.T) {
+	for _, file := range []string{ByteOrderMark + "好", "\xff\xfe\x7d\x59"} {
+		if got, err := readAs(t, "big5", file); got != "好" || err != nil {
+			t.Errorf("%q: got %q, %v", file, got, err)
 		}
-	}
-}
-
-func TestLongTextMayHaveOneTermWithASign(t *testing.T) {
-	for last, accepted := range map[string]bool{"mean\xb1SD": true, "S\xb3aba": false, "\xab\xdc\xa6\x6e": false} {
-		if _, err := (Encoding{}).Decode([]byte(strings.Repeat("the mean\xb1SD of\n", 40) + last)); (err == nil) != accepted {
-			t.Errorf("%q: %v", last, err)
-		}
-	}
-}
-
-func TestNamedEncodingYieldsToUnicodeAndRejectsInvalidBytes(t *testing.T) {
-	for _, file := range []string{ByteOrderMark + "好", "品質非常好"} {
-		if got, _ := readAs(t, "big5", file); got != strings.TrimPrefix(file, ByteOrderMark) {
-			t.Errorf("%s: got %q", file, got)
-		}
-	}
-	if got, _ := readAs(t, "windows-1252", "café"); got != "café" {
-		t.Errorf("UTF-8 with one accent: got %q", got)
-	}
-	if _, err := readAs(t, "big5", "caf\xe9\n"); err == nil {
-		t.Error("invalid Big5 was read")
 	}
 	if err := new(Encoding).UnmarshalText([]byte("ansi")); err == nil {
 		t.Error("an unknown encoding was accepted")
+	}
+}
+
+func TestInvalidBytesAreReportedWithTheirLine(t *testing.T) {
+	for _, c := range []struct {
+		encoding, file string
+		want           EncodingError
+	}{
+		{"big5", "a\r\ncaf\xe9\n", EncodingError{Line: 2, Named: true}},
+		{"utf-8", "\ufffd\rb\rcaf\xe9\n", EncodingError{Line: 3}},
+		{"utf-8", ByteOrderMark + strings.Repeat("好\n", 5000) + "\xe5\xa5", EncodingError{Line: 5001}},
+	} {
+		if _, err := readAs(t, c.encoding, c.file); !errors.Is(err, c.want) {
+			t.Errorf("%.20q: got %v, want %v", c.file, err, c.want)
+		}
 	}
 }

@@ -3,16 +3,12 @@ package textfile
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"unicode/utf8"
-
-	"golang.org/x/text/transform"
 )
 
 // Table reads the rows of a CSV file. Every field stays text.
@@ -21,35 +17,29 @@ type Table struct {
 	Separator rune
 
 	layout
-	rows     *csv.Reader
-	raw      *rowBuffer
-	fallback windows1252
+	rows *csv.Reader
+	raw  *rowBuffer
 }
 
 // RowError is a fault in one row. The rows after it can still be read.
 type RowError struct{ error }
 
-// NewTable reads text from NewReader up to its header, which is the first row that has the given columns. It finds the separator,
-// and reads the bytes that are not UTF-8 as Windows-1252. A row may have limit bytes.
+// NewTable reads text from NewStrictReader up to its header, which is the first row that has the given columns. It
+// finds the separator. A row may have limit bytes.
 func NewTable(text *bufio.Reader, columns []string, limit int) (*Table, error) {
 	head, err := text.Peek(headBytes)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	isCut := err == nil
-	head, used, err := decodeHead(head, isCut)
-	if err != nil {
 		return nil, err
 	}
 	l, err := findLayout(head, columns)
 	if err != nil {
 		return nil, err
 	}
-	t := &Table{Header: l.header, Separator: l.separator, layout: l, fallback: windows1252{used: used}}
+	t := &Table{Header: l.header, Separator: l.separator, layout: l}
 	if l.separator == noSeparator {
 		t.Separator = ','
 	}
-	var source io.Reader = transform.NewReader(text, &t.fallback)
+	var source io.Reader = text
 	if l.isUnquoted(head) {
 		source = quoteFields(source, l.separator)
 	}
@@ -64,20 +54,6 @@ func NewTable(text *bufio.Reader, columns []string, limit int) (*Table, error) {
 	return t, nil
 }
 
-// decodeHead returns the start of a file in UTF-8, and reports whether it has needed Windows-1252.
-func decodeHead(head []byte, isCut bool) (_ []byte, used bool, _ error) {
-	whole := head
-	if isCut { // perhaps inside a character
-		whole = bytes.TrimRightFunc(head, func(r rune) bool { return r == utf8.RuneError })
-	}
-	fallback := windows1252{used: !utf8.Valid(whole)}
-	text, _, _ := transform.Bytes(&fallback, whole)
-	return append(text, head[len(whole):]...), fallback.used, fallback.check()
-}
-
-// Windows1252 reports whether the rows so far were read in that encoding.
-func (t *Table) Windows1252() bool { return t.fallback.used }
-
 // HeaderLine returns the line of the header.
 func (t *Table) HeaderLine() int { return t.line }
 
@@ -89,7 +65,7 @@ func (t *Table) Column(name string) int { return ColumnIndex(t.Header, name) }
 func (t *Table) Next() (row []string, line int, err error) {
 	for !slices.ContainsFunc(row, hasText) || t.isHeader(row) {
 		if row, err = t.rows.Read(); err != nil {
-			return nil, t.raw.lines + 1, cmp.Or(t.fallback.check(), err)
+			return nil, t.raw.lines + 1, err
 		}
 		line, _ = t.rows.FieldPos(0)
 		if err := t.check(row, t.raw.take(t.rows.InputOffset())); err != nil {

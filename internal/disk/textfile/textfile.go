@@ -1,5 +1,8 @@
 // Package textfile reads text, JSON and CSV files as editors, shells and spreadsheets save them. It streams, so memory does not
 // depend on a file's length.
+//
+// A file is UTF-8 unless its byte order mark or the user names another encoding. The package never guesses a code page,
+// because a wrong guess garbles text without an error.
 package textfile
 
 import (
@@ -10,9 +13,7 @@ import (
 	"fmt"
 	"io"
 
-	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/encoding/unicode/utf32"
 	"golang.org/x/text/transform"
 )
 
@@ -23,12 +24,27 @@ const (
 	headBytes = 256 << 10
 )
 
-// NewReader returns the text of a file, which may be compressed with gzip. It converts UTF-16 and UTF-32 to UTF-8, removes a byte
-// order mark, and ends each line with LF. Other bytes pass unchanged, even if they are not UTF-8.
-func NewReader(file io.Reader) (*bufio.Reader, error) { return Encoding{}.NewReader(file) }
+// NewReader returns the text of a file, which may be compressed with gzip. It converts UTF-16 that has a byte order
+// mark to UTF-8, removes the mark, and ends each line with LF. Other bytes pass unchanged, so the caller must check
+// that the parts it uses are UTF-8.
+func NewReader(file io.Reader) (*bufio.Reader, error) { return newReader(file, transform.Nop) }
 
-// NewReader is like the function NewReader, but also converts from e unless the file is evidently Unicode.
-func (e Encoding) NewReader(file io.Reader) (*bufio.Reader, error) {
+// NewStrictReader is like NewReader, but decodes a file without a byte order mark from e. Reading ends with an
+// EncodingError at the first invalid byte.
+func NewStrictReader(file io.Reader, e Encoding) (*bufio.Reader, error) {
+	var unmarked transform.Transformer = transform.Nop
+	if e.codePage != nil {
+		unmarked = e.codePage.NewDecoder()
+	}
+	text, err := newReader(file, unmarked)
+	if err != nil {
+		return nil, err
+	}
+	return bufio.NewReaderSize(transform.NewReader(text, &validator{named: e.codePage != nil}), headBytes), nil
+}
+
+// newReader implements NewReader. unmarked decodes a file that has no byte order mark.
+func newReader(file io.Reader, unmarked transform.Transformer) (*bufio.Reader, error) {
 	in := bufio.NewReader(file)
 	head, err := in.Peek(4)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -46,43 +62,31 @@ func (e Encoding) NewReader(file io.Reader) (*bufio.Reader, error) {
 	case "PK\x03\x04", "\xd0\xcf\x11\xe0":
 		return nil, errors.New("the file must be text, got a workbook or a ZIP archive; save it as CSV, or unpack it")
 	}
-	var text io.Reader = in
-	if wide := wideEncoding(head); wide != nil {
-		text = wide.NewDecoder().Reader(in)
-	} else if e.codePage != nil {
-		text = e.convert(in)
+	decoded := transform.NewReader(in, unicode.BOMOverride(unmarked))
+	text := bufio.NewReaderSize(transform.NewReader(decoded, &lineEnds{}), headBytes)
+	if head, _ = text.Peek(4); bytes.IndexByte(head, 0) >= 0 { // they are valid UTF-8, so no later check names the cause
+		return nil, errors.New("line 1 has zero bytes, as in UTF-32 or in UTF-16 without a byte order mark; " +
+			"save the file as UTF-8")
 	}
-	out := bufio.NewReaderSize(transform.NewReader(text, &lineEnds{}), headBytes)
-	if mark, _ := out.Peek(len(ByteOrderMark)); string(mark) == ByteOrderMark {
-		_, _ = out.Discard(len(mark))
-	}
-	return out, nil
+	return text, nil
 }
 
-// wideEncoding recognizes UTF-16 and UTF-32 by their mark, or by the zero bytes of a first character that is ASCII.
-func wideEncoding(head []byte) encoding.Encoding {
-	switch {
-	case len(head) < 2:
-		return nil
-	case string(head) == "\xff\xfe\x00\x00":
-		return utf32.UTF32(utf32.LittleEndian, utf32.IgnoreBOM)
-	case string(head) == "\x00\x00\xfe\xff":
-		return utf32.UTF32(utf32.BigEndian, utf32.IgnoreBOM)
-	case string(head[:2]) == "\xff\xfe", head[1] == 0:
-		return unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
-	case string(head[:2]) == "\xfe\xff", head[0] == 0:
-		return unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
-	}
-	return nil
-}
-
-// Decode returns the text of a small file in UTF-8, as NewReader does. It reads the bytes that are not UTF-8 as Windows-1252.
+// Decode returns the text of a small file, as NewReader does.
 func Decode(file []byte) ([]byte, error) {
 	r, err := NewReader(bytes.NewReader(file))
 	if err != nil {
 		return nil, err
 	}
-	return io.ReadAll(transform.NewReader(r, &windows1252{}))
+	return io.ReadAll(r)
+}
+
+// DecodeStrict is like Decode, but returns an EncodingError unless the whole text is valid.
+func DecodeStrict(file []byte) ([]byte, error) {
+	text, err := Decode(file)
+	if err != nil {
+		return nil, err
+	}
+	return text, check(text)
 }
 
 // lineEnds converts CR and CRLF to LF.

@@ -33,18 +33,26 @@ func zipped(text string) string {
 func TestEncodingsGiveTheSameText(t *testing.T) {
 	const want = "café\n\n“€5”\n"
 	for name, file := range map[string]string{
-		"UTF-8":             want,
-		"mark":              ByteOrderMark + want,
-		"CR":                strings.ReplaceAll(want, "\n", "\r"),
-		"CRLF":              strings.ReplaceAll(want, "\n", "\r\n"),
-		"UTF-16":            encoded(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), want),
-		"UTF-16BE, no mark": encoded(unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM), want),
-		"UTF-32":            encoded(utf32.UTF32(utf32.LittleEndian, utf32.UseBOM), want),
-		"Windows-1252":      encoded(charmap.Windows1252, want),
-		"gzip":              zipped(encoded(unicode.UTF16(unicode.BigEndian, unicode.UseBOM), want)),
+		"UTF-8":  want,
+		"mark":   ByteOrderMark + want,
+		"CR":     strings.ReplaceAll(want, "\n", "\r"),
+		"CRLF":   strings.ReplaceAll(want, "\n", "\r\n"),
+		"UTF-16": encoded(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), want),
+		"gzip":   zipped(encoded(unicode.UTF16(unicode.BigEndian, unicode.UseBOM), want)),
 	} {
 		if got, err := Decode([]byte(file)); string(got) != want || err != nil {
 			t.Errorf("%s: got %q, %v", name, got, err)
+		}
+	}
+}
+
+func TestWideTextWithoutAKnownMarkIsRejected(t *testing.T) {
+	for _, e := range []encoding.Encoding{
+		unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM), unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM),
+		utf32.UTF32(utf32.LittleEndian, utf32.UseBOM), utf32.UTF32(utf32.BigEndian, utf32.UseBOM),
+	} {
+		if _, err := Decode([]byte(encoded(e, "text"))); !strings.Contains(fmt.Sprint(err), "save the file as UTF-8") {
+			t.Errorf("%v: got %v", e, err)
 		}
 	}
 }
@@ -84,7 +92,7 @@ func TestValues(t *testing.T) {
 
 // readTable prints the header, and each row or error with its line.
 func readTable(file string) string {
-	text, err := NewReader(strings.NewReader(file))
+	text, err := NewStrictReader(strings.NewReader(file), Encoding{})
 	if err != nil {
 		return err.Error()
 	}
@@ -107,14 +115,13 @@ func readTable(file string) string {
 
 func TestTables(t *testing.T) {
 	for name, c := range map[string]struct{ file, want string }{
-		"commas":       {"id,text\n007,\"a,\"\"b\"\"\nc\"\n8, d", "id|text 2:007|a,\"b\"\nc 4:8| d"},
-		"semicolons":   {"sep=;\nid;text\n1,5;a, b", "id|text 3:1,5|a, b"},
-		"tabs":         {"id\tn\tText \n1\t\t5\" nail", "id|n|Text  2:1||5\" nail"},
-		"spaces":       {"id, text\n1, \"a, b\"", "id|text 2:1|a, b"},
-		"title":        {"Export of text, May;;\n;;\nid;text\n\n;\n1;a;\n \n", "id|text 6:1|a"},
-		"one column":   {"text\na, b; c\n\"d, e\"", "text 2:a, b; c 3:d, e"},
-		"short row":    {"text,note\na", "text|note 2:a|"},
-		"Windows-1252": {encoded(charmap.Windows1252, "id,text\n1,Größe…"), "id|text 2:1|Größe…"},
+		"commas":     {"id,text\n007,\"a,\"\"b\"\"\nc\"\n8, d", "id|text 2:007|a,\"b\"\nc 4:8| d"},
+		"semicolons": {"sep=;\nid;text\n1,5;a, b", "id|text 3:1,5|a, b"},
+		"tabs":       {"id\tn\tText \n1\t\t5\" nail", "id|n|Text  2:1||5\" nail"},
+		"spaces":     {"id, text\n1, \"a, b\"", "id|text 2:1|a, b"},
+		"title":      {"Export of text, May;;\n;;\nid;text\n\n;\n1;a;\n \n", "id|text 6:1|a"},
+		"one column": {"text\na, b; c\n\"d, e\"", "text 2:a, b; c 3:d, e"},
+		"short row":  {"text,note\na", "text|note 2:a|"},
 	} {
 		if got := readTable(c.file); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
@@ -134,8 +141,8 @@ func TestAmbiguousTablesAreRejected(t *testing.T) {
 		"id,text\n1,\"a\" b\n2,\"c\"": "2:a field that starts with a quote",
 		"id,text\n5\",\"a\n2,b\n":     "2:a field that starts with a quote",
 		"id,text\n1,\"" + strings.Repeat("a\n", headBytes): "2:the row must have at most 100 bytes",
-		encoded(charmap.Windows1251, "text\nпривет"):       "another code page",
-		encoded(japanese.ShiftJIS, "text\n今日は、世界。"):        "another code page",
+		encoded(charmap.Windows1251, "text\nпривет"):       "line 2 has bytes that are not UTF-8",
+		encoded(japanese.ShiftJIS, "text\n今日は、世界。"):        "line 2 has bytes that are not UTF-8",
 	} {
 		if got := readTable(file); !strings.Contains(got, want) {
 			t.Errorf("%.30q: got %.200q, want %q", file, got, want)

@@ -4,10 +4,12 @@ package tokenfile
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 )
@@ -24,13 +26,20 @@ type Entry struct {
 	Comment string // of its line, without the #
 }
 
-// Parse splits a file into lines. A blank file has none.
+// Parse splits a file into lines. A blank file has none. Only a comment may have bytes that are not UTF-8, and an edit
+// keeps them.
 func Parse(data []byte) (File, error) {
 	text, err := textfile.Decode(data)
 	if err != nil || len(bytes.TrimSpace(text)) == 0 {
 		return nil, err
 	}
-	return strings.Split(strings.TrimRight(string(text), "\n"), "\n"), nil
+	file := File(strings.Split(strings.TrimRight(string(text), "\n"), "\n"))
+	for _, e := range file.Entries() {
+		if !utf8.ValidString(e.Text) {
+			return nil, textfile.EncodingError{Line: e.Line}
+		}
+	}
+	return file, nil
 }
 
 // Read parses the file at path.
@@ -39,14 +48,18 @@ func Read(path string) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Parse(data)
+	file, err := Parse(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return file, nil
 }
 
 // Entries returns the entries in order.
 func (f File) Entries() (entries []Entry) {
 	for i, line := range f {
 		items, remark := splitLine(line)
-		remark = strings.Trim(remark, "# \t")
+		remark = strings.ToValidUTF8(strings.Trim(remark, "# \t"), string(utf8.RuneError))
 		for _, item := range items {
 			entries = append(entries, Entry{Text: unquote(item), Line: i + 1, Comment: remark})
 		}

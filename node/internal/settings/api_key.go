@@ -96,7 +96,7 @@ func keyRejected(r *Report, path string) bool {
 }
 
 func (f File) readKeyVariable(name string) (string, error) {
-	if text := trimKey([]byte(f.Environment.get(name))); text != "" {
+	if text := trimKey(f.Environment.get(name)); text != "" {
 		return text, nil
 	}
 	if !variableName.MatchString(name) {
@@ -117,7 +117,10 @@ func (f File) readKeyFile(name string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text := trimKey(data)
+	if data, err = textfile.DecodeStrict(data); err != nil {
+		return "", fmt.Errorf("%s: %w", path, err)
+	}
+	text := trimKey(string(data))
 	if text == "" {
 		return "", fmt.Errorf("%s is empty", path)
 	}
@@ -125,11 +128,8 @@ func (f File) readKeyFile(name string) (string, error) {
 }
 
 // trimKey removes what editors and environment files leave around an API key.
-func trimKey(data []byte) string {
-	if decoded, err := textfile.Decode(data); err == nil { // checkKeyText rejects what is not text
-		data = decoded
-	}
-	text, _ := unquote(strings.TrimSpace(string(data)))
+func trimKey(text string) string {
+	text, _ = unquote(strings.TrimSpace(strings.TrimPrefix(text, textfile.ByteOrderMark)))
 	return strings.TrimSpace(text)
 }
 

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"crypto/x509"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -34,12 +35,16 @@ func (f File) readCA(name, path string, r *Report) string {
 		r.AddError(path, err)
 		return ""
 	}
-	text, _ := textfile.Decode(data) // what is not text has no certificate
+	text, err := textfile.Decode(data)
+	if err != nil {
+		r.AddError(path, fmt.Errorf("%s: %w", name, err))
+		return ""
+	}
 	if !hasCertificate(string(text)) {
 		r.Reject(path, caFileRule, name)
 		return ""
 	}
-	return string(text)
+	return strings.ToValidUTF8(string(text), "") // only the remarks between certificates can be invalid
 }
 
 func hasCertificate(text string) bool { return x509.NewCertPool().AppendCertsFromPEM([]byte(text)) }

@@ -107,7 +107,7 @@ type document struct {
 
 // decode reads a document, which may be empty. It reports the names and values that it cannot decode, and returns the rest.
 func decode(data []byte, r *Report) (doc document, err error) {
-	if data, err = textfile.Decode(data); err != nil {
+	if data, err = textfile.DecodeYAML(data); err != nil {
 		return doc, err
 	}
 	root, err := loadDocument(data)

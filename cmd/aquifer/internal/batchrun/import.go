@@ -101,9 +101,12 @@ func (f *tableFormat) read(m *importer) error {
 	own, rows := slices.Concat(f.ownColumns(), m.columns), f.newRowMatcher(m.columns)
 	for known := 0; ; {
 		row, line, err := table.next()
-		if errors.Is(err, io.EOF) {
+		switch {
+		case errors.Is(err, io.EOF):
 			return nil
-		} else if err != nil {
+		case isEncodingError(err):
+			return err
+		case err != nil:
 			return fmt.Errorf("line %d: %w", line, err)
 		}
 		for _, name := range required {

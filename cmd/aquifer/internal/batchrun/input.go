@@ -13,6 +13,8 @@ import (
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 )
 
 const (
@@ -66,7 +68,7 @@ type input struct {
 func readInput(ctx context.Context, o Options, st *state) (*input, error) {
 	src, err := openSource(o)
 	if err != nil {
-		return nil, invalid("%s: %w", o.InputName, err)
+		return nil, unreadable(o.InputName, err)
 	}
 	in := &input{limit: o.Limit, keys: make(map[key]int64), repeats: make(map[key]uint32)}
 	if in.spool, err = st.scratch(); err != nil {
@@ -74,6 +76,8 @@ func readInput(ctx context.Context, o Options, st *state) (*input, error) {
 	}
 	problems, err := in.fill(ctx, src)
 	switch {
+	case isEncodingError(err):
+		err = unreadable(o.InputName, err)
 	case err != nil:
 	case len(problems) > 0:
 		err = invalid("%s is invalid, and nothing was sent:\n  %s", o.InputName, strings.Join(problems, "\n  "))
@@ -91,6 +95,16 @@ func readInput(ctx context.Context, o Options, st *state) (*input, error) {
 	return in, nil
 }
 
+func isEncodingError(err error) bool { return errors.As(err, new(textfile.EncodingError)) }
+
+// unreadable returns the InputError for a fault of the whole file.
+func unreadable(name string, err error) error {
+	if wrong, ok := errors.AsType[textfile.EncodingError](err); ok {
+		return invalid("%s: %w, or name its code page with --encoding, such as windows-1252 or big5", name, wrong)
+	}
+	return invalid("%s: %w", name, err)
+}
+
 func openSource(o Options) (source, error) {
 	file := bufio.NewReader(o.Input)
 	switch {
@@ -101,7 +115,7 @@ func openSource(o Options) (source, error) {
 	case isWorkbook(file):
 		return nil, errors.New("a workbook needs --model and --prompt")
 	}
-	text, err := o.Encoding.NewReader(file)
+	text, err := textfile.NewStrictReader(file, o.Encoding)
 	if err != nil {
 		return nil, err
 	}
@@ -125,6 +139,8 @@ func (in *input) fill(ctx context.Context, src source) (problems []string, err e
 				problems = append(problems, fmt.Sprintf("and %d more", unlisted))
 			}
 			return problems, w.Flush()
+		case isEncodingError(err): // it has its own line number
+			return nil, err
 		case !recoverable:
 			return append(problems, fmt.Sprintf("%s: %v", position, err)), nil
 		case len(problems) < maxListed:

@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
@@ -127,8 +126,8 @@ func (s *jsonSource) parse(text []byte) (request, error) {
 func decodeLine(text []byte) (l jsonLine, err error) {
 	err = json.Unmarshal(text, &l)
 	switch wrong, isWrong := errors.AsType[*json.SemanticError](err); {
-	case !isWrong || !utf8.Valid(text):
-		return l, explainJSON(text, err)
+	case !isWrong:
+		return l, explainJSON(err)
 	case wrong.JSONPointer == "":
 		return l, fmt.Errorf("a request must be a JSON object, got %.32q", text)
 	default:
@@ -136,11 +135,8 @@ func decodeLine(text []byte) (l jsonLine, err error) {
 	}
 }
 
-// explainJSON rewords the error of decoding text, which may be nil.
-func explainJSON(text []byte, err error) error {
-	if !utf8.Valid(text) {
-		return errors.New("JSON must be encoded as UTF-8 or UTF-16, got another encoding; name it with --encoding")
-	}
+// explainJSON rewords the error of decoding a value, which may be nil.
+func explainJSON(err error) error {
 	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
 		return fmt.Errorf("invalid JSON at byte %d: %w", syntax.ByteOffset+1, syntax.Err)
 	}

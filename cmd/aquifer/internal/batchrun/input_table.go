@@ -62,7 +62,8 @@ func newTableSource(file *bufio.Reader, encoding textfile.Encoding, p Prompt) (_
 	} else if columns == nil {
 		return nil, fmt.Errorf("--prompt must name a column in single braces, as in 'Summarize: {text}', got %.64q", p.Template)
 	}
-	if s.table, err = openTable(file, encoding, columns, maxLineBytes); err != nil && p.Template == "" {
+	s.table, err = openTable(file, encoding, columns, maxLineBytes)
+	if err != nil && p.Template == "" && !isEncodingError(err) {
 		err = fmt.Errorf("%w; name another column with --prompt '{name}'", err)
 	}
 	if sheet, ok := s.table.(*workbookReader); ok && err == nil {

@@ -25,7 +25,7 @@ type Schema struct {
 func ParseSchema(text []byte) (*Schema, error) {
 	members, err := membersOf(text)
 	if err != nil {
-		return nil, explainJSON(text, err)
+		return nil, explainJSON(err)
 	}
 	for _, wrapper := range []string{"json_schema", "schema"} {
 		if inner, err := membersOf(valueOf(members, wrapper)); err == nil {

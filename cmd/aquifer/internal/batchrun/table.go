@@ -100,7 +100,7 @@ func openTable(file *bufio.Reader, encoding textfile.Encoding, columns []string,
 	if isWorkbook(file) {
 		return newWorkbookReader(file, columns)
 	}
-	text, err := encoding.NewReader(file)
+	text, err := textfile.NewStrictReader(file, encoding)
 	if err != nil {
 		return nil, err
 	}

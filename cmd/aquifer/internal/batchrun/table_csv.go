@@ -83,9 +83,6 @@ func (r *csvReader) looksMerged(fields []string) bool {
 }
 
 func (r *csvReader) notes() (notes []string) {
-	if r.Windows1252() {
-		notes = append(notes, "is not UTF-8, and was read as Windows-1252; name another code page with --encoding")
-	}
 	if r.merged > 0 && !r.isOutput {
 		notes = append(notes, fmt.Sprintf("may have a stray quote on line %d, which joins several lines into one row", r.merged))
 	}

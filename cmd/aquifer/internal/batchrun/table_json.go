@@ -49,7 +49,7 @@ func (r *jsonReader) next() (row []cell, line int, err error) {
 		if errors.Is(err, errNoObject) {
 			return nil, r.count, badLineError{fmt.Errorf("a row must be a JSON object, got %.32q", text)}
 		} else if err != nil {
-			return nil, r.count, badLineError{explainJSON(text, err)}
+			return nil, r.count, badLineError{explainJSON(err)}
 		}
 		r.queued = r.rowsOf(object)
 		r.nested = r.count == 1 && len(r.queued) == 1 && !slices.ContainsFunc(r.queued[0], isSingleValue)

@@ -26,11 +26,11 @@ func readDocument(path string) (document, error) {
 		return document{}, nil
 	}
 	text, err := os.ReadFile(path)
-	if err == nil {
-		text, err = textfile.Decode(text)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("--config: %w", err)
+	}
+	if text, err = textfile.DecodeYAML(text); err != nil {
+		return nil, fmt.Errorf("--config: %s: %w", path, err)
 	}
 	var d document
 	if err := yaml.Unmarshal(text, &d); err != nil {
