@@ -61,9 +61,10 @@ func isOwn(path string, fileType fs.FileMode) bool {
 
 // isAbandoned reports whether the directory has a lock file that no process holds.
 func isAbandoned(dir string) bool {
-	if lock := filepath.Join(dir, lockName); isOwn(lock, 0) {
-		f, err := filelock.Open(lock, filelock.TryLock)
-		return err == nil && f.Close() == nil
+	lock := filepath.Join(dir, lockName)
+	if !isOwn(lock, 0) {
+		return false
 	}
-	return isAbandonedOldProxy(dir)
+	f, err := filelock.Open(lock, filelock.TryLock)
+	return err == nil && f.Close() == nil
 }

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"testing"
 )
 
@@ -18,7 +17,7 @@ const prefix = "aquifer-proxy-"
 
 // TestMain also serves as another process, which holds a lock until its input ends.
 func TestMain(m *testing.M) {
-	if len(os.Args) != 3 || os.Args[1] != "new" && os.Args[1] != "v0.7.0" {
+	if len(os.Args) != 3 || os.Args[1] != "new" {
 		m.Run()
 		return
 	}
@@ -26,23 +25,9 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	if os.Args[1] == "v0.7.0" {
-		dir.lock = lockOnlyTheStore(dir.Path)
-	}
 	fmt.Fprintln(os.Stdout, dir.Path)
 	io.Copy(io.Discard, os.Stdin)
 	dir.Remove()
-}
-
-func lockOnlyTheStore(dir string) *os.File {
-	os.WriteFile(filepath.Join(dir, "aquifer.yaml"), []byte(oldProxyYAML), 0o600)
-	os.Mkdir(filepath.Join(dir, "store"), 0o700)
-	f, _ := os.Create(filepath.Join(dir, "store", "LOCK"))
-	if err := syscall.FcntlFlock(f.Fd(), syscall.F_SETLK, &syscall.Flock_t{Type: syscall.F_WRLCK}); err != nil {
-		panic(err)
-	}
-	os.Remove(filepath.Join(dir, lockName))
-	return f
 }
 
 func must(t *testing.T, err error) {
@@ -68,28 +53,24 @@ func startAndStop(t *testing.T, parent string) {
 }
 
 func TestDirectoryIsRemovedOnlyAfterItsProcessIsKilled(t *testing.T) {
-	for _, release := range []string{"new", "v0.7.0"} {
-		t.Run(release, func(t *testing.T) {
-			parent := t.TempDir()
-			other := exec.Command(os.Args[0], release, parent)
-			input, _ := other.StdinPipe()
-			defer input.Close()
-			output, _ := other.StdoutPipe()
-			must(t, other.Start())
-			dir, _, err := bufio.NewReader(output).ReadLine()
-			must(t, err)
+	parent := t.TempDir()
+	other := exec.Command(os.Args[0], "new", parent)
+	input, _ := other.StdinPipe()
+	defer input.Close()
+	output, _ := other.StdoutPipe()
+	must(t, other.Start())
+	dir, _, err := bufio.NewReader(output).ReadLine()
+	must(t, err)
 
-			startAndStop(t, parent)
-			if !exists(string(dir)) {
-				t.Fatal("the directory of a running process was removed")
-			}
-			must(t, other.Process.Kill())
-			other.Wait()
-			startAndStop(t, parent)
-			if exists(string(dir)) {
-				t.Error("the directory of a killed process is left")
-			}
-		})
+	startAndStop(t, parent)
+	if !exists(string(dir)) {
+		t.Fatal("the directory of a running process was removed")
+	}
+	must(t, other.Process.Kill())
+	other.Wait()
+	startAndStop(t, parent)
+	if exists(string(dir)) {
+		t.Error("the directory of a killed process is left")
 	}
 }
 
@@ -107,17 +88,13 @@ func TestOtherFilesStay(t *testing.T) {
 	}
 	in := func(path string) string { return filepath.Join(parent, prefix+path) }
 	kept := map[string]string{
-		"a directory without a lock":     create(in("1/data")),
-		"a name that a user chose":       create(in("data/" + lockName)),
-		"a permanent node's store":       create(in("8088/store/LOCK")),
-		"another command's directory":    create(filepath.Join(parent, "2", lockName)),
-		"a link to a directory":          link(elsewhere, in("3")),
-		"a link in place of the lock":    link(create(filepath.Join(elsewhere, lockName)), in("4/"+lockName)),
-		"a link in place of the store":   link(elsewhere, in("5/store")),
-		"a file that the links point to": create(filepath.Join(elsewhere, "LOCK")),
+		"a directory without a lock":  create(in("1/data")),
+		"a name that a user chose":    create(in("data/" + lockName)),
+		"a permanent node's store":    create(in("8088/store/LOCK")),
+		"another command's directory": create(filepath.Join(parent, "2", lockName)),
+		"a link to a directory":       link(elsewhere, in("3")),
+		"a link in place of the lock": link(create(filepath.Join(elsewhere, lockName)), in("4/"+lockName)),
 	}
-	must(t, os.WriteFile(in("5/aquifer.yaml"), []byte(oldProxyYAML), 0o600))
-	create(in("8088/aquifer.yaml"))
 	if os.Geteuid() == 0 { // only root can give a file away
 		kept["another user's directory"] = create(in("6/" + lockName))
 		must(t, os.Chown(in("6"), 1, 1))
