@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -93,22 +92,14 @@ func upgradeEach(ctx context.Context, s clusterSetup) (figures string, err error
 	old := s
 	old.Node = s.Old
 	err = old.run(ctx, fixedPool, func(r *clusterRun) (err error) {
-		var conflicts atomic.Int64
-		lastOld := r.members[r.size-1].Process()
 		figures, err = r.deploy(ctx, s.Node, 15*time.Second, func(addr, user string, i int) {
 			c := r.add(callRecord{user: user, keyed: i%2 == 0, stream: i%4 >= 2, length: 3 * shortCall})
 			r.callSDK(ctx, addr, c)
 			if c.err != nil || !c.keyed || c.stream || !ctxtime.Sleep(ctx, 2*time.Second) {
 				return
 			}
-			mixed := r.members[r.size-1].Process() == lastOld
 			r.callSDK(ctx, addr, c)
-			if mixed && c.err != nil && strings.Contains(c.err.Error(), "which is on another node") { // v0.4.0 does not follow a moved job
-				c.err = nil
-				conflicts.Add(1)
-			}
 		})
-		figures += fmt.Sprintf("%d repeats got 409 while an old node was running\n", conflicts.Load())
 		return err
 	})
 	return figures, err

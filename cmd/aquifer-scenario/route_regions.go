@@ -109,12 +109,9 @@ func (c *routeRegionsCmd) play(ctx context.Context, run *routeRun, dir string) e
 	})
 }
 
-// routes returns a node's routes in YAML. The earlier release has no backends.
+// routes returns a node's routes in YAML.
 func (r *routeRun) routes(nodeID string) string {
 	url := r.backends[regionOf(nodeID)].url
-	if slices.Contains(r.older, nodeID) {
-		return fmt.Sprintf("routes: {llm: {url: %q}}\n", url)
-	}
 	backends := fmt.Sprintf("{url: %q, max_concurrent: %d}", url, backendSlots)
 	if r.entry {
 		backends += ", {regions: all, spill_after: 2s}"

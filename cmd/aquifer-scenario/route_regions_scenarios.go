@@ -41,7 +41,7 @@ func routeScenarios() []routeScenario {
 		faults: cutOffNearest, judge: judgeCut,
 	}, {
 		name: "older", title: "The backend of ord fails; iad and one node of ams run the earlier release", rates: light,
-		length: 10 * time.Second, grace: 10 * time.Second, faults: failBackend, judge: judgeFailover(ams),
+		length: 10 * time.Second, grace: 10 * time.Second, faults: failBackend, judge: judgeFailover(iad),
 		older: []string{"iad-1", "iad-2", "ams-2"},
 	}, {
 		name: "hot", title: "ord gets three times its capacity", rates: map[endpoint]float64{ord: 3 * regionCapacity, iad: 0.5, ams: 0.5},

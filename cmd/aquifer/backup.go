@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -45,8 +44,6 @@ func (c *backupCommand) download(ctx context.Context, node *client.Client, w, st
 	switch {
 	case fault.Is(err, fault.Conflict):
 		return m, fail(exitTryLater, "another backup of the node at %s is running; try again when it has ended", c.shown())
-	case errors.Is(err, client.ErrForeign):
-		return m, fail(exitUsage, "the server at %s is not an Aquifer node, or is too old for backups: %w", c.shown(), err)
 	case err != nil:
 		return m, c.explain(err)
 	}

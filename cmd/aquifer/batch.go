@@ -167,7 +167,7 @@ func (n *batchNode) explain(err error) error {
 		code = exitUsage
 	case errors.Is(err, batchrun.ErrUnavailable):
 		code = exitTryLater
-	case errors.As(err, new(batchrun.InputError)), errors.As(err, new(runner.ConfigError)), errors.Is(err, batchrun.ErrTooOld):
+	case errors.As(err, new(batchrun.InputError)), errors.As(err, new(runner.ConfigError)):
 		code = exitUsage
 	case errors.Is(err, batchrun.ErrStopped):
 		text = append(text, "The results so far are kept, and the same command continues.")

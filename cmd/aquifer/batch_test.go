@@ -153,12 +153,9 @@ func TestBatchRidesOutARestartOfItsNode(t *testing.T) {
 	w.expectOutput("HOLD", "hold hold")
 }
 
-func TestBatchRecognizesANodeThatIsTooOld(t *testing.T) {
+func TestBatchRecognizesAServerThatIsNoNode(t *testing.T) {
 	w := newBatchWorld(t)
-	old := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
-		out.Header().Set("X-Aqueduct-Job-Id", "1") // it relays the provider's response
-		out.WriteHeader(http.StatusUnauthorized)
-	}))
-	defer old.Close()
-	w.expectExit(w.batch("a", "--server", old.URL, "--route", "llm"), 2, "the node is too old")
+	other := httptest.NewServer(http.NotFoundHandler())
+	defer other.Close()
+	w.expectExit(w.batch("a", "--server", other.URL, "--route", "llm"), 1, "is not an Aquifer node")
 }

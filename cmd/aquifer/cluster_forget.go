@@ -19,8 +19,6 @@ type forgetCommand struct {
 func (c *forgetCommand) Run(p *process, node *client.Client) error {
 	f, err := node.ForgetNode(context.Background(), string(c.Node))
 	switch rejection, _ := errors.AsType[*fault.Error](err); {
-	case errors.Is(err, client.ErrForeign):
-		return fail(exitUsage, "the server at %s runs an older release without this command, or is not an Aquifer node: %w", c.shown(), err)
 	case fault.Is(err, fault.Conflict):
 		return fail(exitFailed, "%s", rejection.Detail)
 	case err != nil:

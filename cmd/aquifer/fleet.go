@@ -24,8 +24,6 @@ type fleetCommand struct {
 func (c *fleetCommand) Run(p *process, node *client.Client) error {
 	health, err := node.FleetHealth(context.Background())
 	switch {
-	case errors.Is(err, client.ErrForeign):
-		return fail(exitFailed, "%s does not report the fleet's health; ask a node of v0.9.0 or later", c.shown())
 	case err != nil:
 		return c.explain(err)
 	case c.JSON:

@@ -70,7 +70,7 @@ func (c *cancelCommand) dropWebhook(p *process, node *client.Client, id string) 
 	case fault.Is(err, fault.Conflict):
 		return fail(exitFailed, "%s", rejection.Detail)
 	case err != nil:
-		return c.explainWebhooks(err)
+		return c.explain(err)
 	}
 	return printJobID(p.stdout, c.JSON)(id)
 }

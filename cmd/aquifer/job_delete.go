@@ -35,7 +35,7 @@ func (c *deleteCommand) Run(p *process, node *client.Client) error {
 			err = show(string(id))
 		}
 		if err != nil {
-			return c.explainFilter(err)
+			return c.explainDelete(err)
 		}
 	}
 	return nil
@@ -51,6 +51,14 @@ func (c *deleteCommand) deleteMatching(p *process, node *client.Client, show fun
 	err = printAll(p.stderr, "job", "deleted", node.DeleteMatching(context.Background(), q), show)
 	if n := q.Totals.Kept; n > 0 {
 		_, _ = fmt.Fprintf(p.stderr, "%s kept: unfinished, with a pending webhook, or part of a batch\n", plural(n, "job"))
+	}
+	return c.explainDelete(err)
+}
+
+// explainDelete is explainFilter with a message for a node of v0.12.0, which has no DELETE /jobs.
+func (c *deleteCommand) explainDelete(err error) error {
+	if response, ok := errors.AsType[*client.Error](err); ok && response.Status == http.StatusMethodNotAllowed {
+		return fail(exitUsage, "the node at %s runs v0.12.0, which cannot delete jobs; use an upgraded node", c.shown())
 	}
 	return c.explainFilter(err)
 }

@@ -6,13 +6,11 @@ import (
 	"io"
 	"iter"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -82,23 +80,6 @@ func noteOldest(stderr io.Writer, q client.Query) {
 	}
 }
 
-// withScopeFallback iterates over the results of run. A v0.3.0 node rejects the cluster scope, and is then asked for its own jobs.
-func withScopeFallback[T any](stderr io.Writer, q client.Query, run func(client.Query) iter.Seq2[T, error]) iter.Seq2[T, error] {
-	return func(yield func(T, error) bool) {
-		for item, err := range run(q) {
-			if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), `got "scope"`) {
-				_, _ = fmt.Fprintln(stderr, "warning: the node runs an older release, so only its own jobs are covered")
-				q.Scope = client.ScopeNode
-				run(q)(yield)
-				return
-			}
-			if !yield(item, err) {
-				return
-			}
-		}
-	}
-}
-
 // progressInterval is how often a long cancellation or redrive reports its count.
 const progressInterval = 2 * time.Second
 
@@ -143,24 +124,7 @@ func (f nodeFlags) explainFilter(err error) error {
 		}
 		return fail(exitTryLater, "%s\nRun the command again later, or at that node with --server and --node.", printable(skipped.Error()))
 	}
-	if response, ok := errors.AsType[*client.Error](err); ok && response.Status == http.StatusMethodNotAllowed {
-		return fail(exitUsage, "the node at %s runs an older release, which lacks this command", f.shown())
-	}
-	if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), `cluster, got "fleet"`) {
-		return fail(exitUsage, "the node at %s runs an older release, which has no --fleet for jobs; use an upgraded node", f.shown())
-	}
-	if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), `got "receiver"`) {
-		return fail(exitUsage, "the node at %s runs an older release, which cannot drop webhooks or select them by receiver", f.shown())
-	}
 	return f.explain(err)
-}
-
-// explainWebhooks is explainFilter for a route about webhooks, which an older release lacks.
-func (f nodeFlags) explainWebhooks(err error) error {
-	if errors.Is(err, client.ErrForeign) {
-		return fail(exitUsage, "the server at %s runs an older release without this command, or is not an Aquifer node: %w", f.shown(), err)
-	}
-	return f.explainFilter(err)
 }
 
 // printJobID returns a function that prints a job's ID on a line.

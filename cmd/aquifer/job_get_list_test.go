@@ -128,7 +128,7 @@ func jobs(t *testing.T, n int, asked *[]string) http.HandlerFunc {
 		}
 		var list []string
 		for i := from; i < min(from+limit, n); i++ {
-			list = append(list, fmt.Sprintf(`{"job_id":"%d","status":"queued","user_id":"u","method":"GET","url":"http://a/","webhook":{"state":"none"}}`, i))
+			list = append(list, fmt.Sprintf(`{"job_id":"%d","status":"queued","user_id":"u","method":"GET","url":"http://a/","webhook":{"state":"none"},"progress":{"phase":"waiting"}}`, i))
 		}
 		next := ""
 		if from+limit < n {
@@ -168,11 +168,11 @@ func TestListStopsAtTheLimit(t *testing.T) {
 func TestListSendsFilters(t *testing.T) {
 	var asked []string
 	got := against(t, jobs(t, 1, &asked), "", "job", "list", "--user", "a&b", "--status", "failed", "--target", "a:80", "--webhook", "rejected", "--limit", "7")
-	if want := "limit=8&scope=cluster&status=failed&target=a%3A80&user_id=a%26b&webhook=rejected"; len(asked) != 1 || asked[0] != want {
+	if want := "limit=8&scope=region&status=failed&target=a%3A80&user_id=a%26b&webhook=rejected"; len(asked) != 1 || asked[0] != want {
 		t.Errorf("asked %q, want %q", asked, want)
 	}
 	header := "JOB  CREATED"
-	if !strings.HasPrefix(got.stdout, header) || !strings.Contains(got.stdout, "queued  -         none     u     -     -       -    GET http://a/\n") {
+	if !strings.HasPrefix(got.stdout, header) || !strings.Contains(got.stdout, "waiting  -         none     u     0ms   0ms     -    GET http://a/\n") {
 		t.Errorf("%+v", got)
 	}
 }

@@ -32,7 +32,7 @@ func (c *listCommand) Run(p *process, node *client.Client) error {
 	}
 	defer c.Filter.noteLeftOut(p.stderr, q)
 	q.PageSize = min(c.Limit, maxPage-1) + 1
-	found := withScopeFallback(p.stderr, q, func(q client.Query) iter.Seq2[client.Job, error] { return node.List(context.Background(), q) })
+	found := node.List(context.Background(), q)
 	if c.JSON {
 		_, err := c.each(found, func(j client.Job) error { return printJSON(p.stdout, j) })
 		return err

@@ -7,9 +7,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
-// formatStatus says whether an unfinished job is waiting or running. A node of an earlier release reports only that it is queued.
+// formatStatus says whether an unfinished job is waiting or running.
 func formatStatus(j client.Job) string {
-	if j.Status.Ended() || j.Progress.Phase == "" {
+	if j.Status.Ended() {
 		return string(j.Status)
 	}
 	return printable(j.Progress.Phase)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -58,9 +57,7 @@ func (c *redriveCommand) redriveMatching(p *process, node *client.Client, change
 	if q.Webhook.Owable() || q.Webhook == job.WebhookPending {
 		_, _ = fmt.Fprintln(p.stderr, "note: this runs jobs again; --webhook-only sends only their webhooks")
 	}
-	receipts := withScopeFallback(p.stderr, q, func(q client.Query) iter.Seq2[client.Receipt, error] {
-		return node.RedriveMatching(context.Background(), q, changes)
-	})
+	receipts := node.RedriveMatching(context.Background(), q, changes)
 	return c.explainFilter(printAll(p.stderr, "job", "redriven", receipts, func(r client.Receipt) error { return c.print(p, r) }))
 }
 
@@ -84,7 +81,7 @@ func (c *redriveCommand) redeliver(p *process, node *client.Client, headers map[
 	}
 	defer c.Filter.noteLeftOut(p.stderr, q)
 	defer noteOldest(p.stderr, q)
-	return c.explainWebhooks(printAll(p.stderr, "webhook", "queued", node.RedriveWebhooks(context.Background(), q, headers), show))
+	return c.explainFilter(printAll(p.stderr, "webhook", "queued", node.RedriveWebhooks(context.Background(), q, headers), show))
 }
 
 func (c *redriveCommand) print(p *process, r client.Receipt) error {

@@ -50,8 +50,6 @@ func (c *reloadCommand) reloadFleet(p *process, node *client.Client) error {
 	}
 	r, err := send(context.Background())
 	switch {
-	case errors.Is(err, client.ErrForeign):
-		return fail(exitUsage, "the server at %s is not an Aquifer node, or runs an older release, which cannot reload other nodes", c.shown())
 	case err != nil:
 		return c.explain(err)
 	case c.JSON:
@@ -87,9 +85,6 @@ func printNodeReload(p *process, n client.NodeReload) {
 }
 
 func (c *reloadCommand) explainReload(err error) error {
-	if errors.Is(err, client.ErrForeign) {
-		return fail(exitUsage, "the server at %s is not an Aquifer node, or runs an older release, which reloads only on SIGHUP", c.shown())
-	}
 	response, ok := errors.AsType[*client.Error](err)
 	if !ok || response.Status != http.StatusUnprocessableEntity {
 		return c.explain(err)

@@ -24,14 +24,11 @@ func (f viewFlags) scope(asJSON bool) string {
 }
 
 // checkComplete warns of the nodes and regions that a view lacks. With --fleet, that is an error.
-func (f viewFlags) checkComplete(stderr io.Writer, scope string, c client.Coverage, missing []string) error {
-	problem := "no data from " + printable(strings.Join(missing, ", ")) + "; see aquifer fleet"
-	switch {
-	case c.Scope == "" && scope != "" && scope != client.ScopeNode:
-		problem = "the node runs an earlier release, and has reported only itself"
-	case len(missing) == 0:
+func (f viewFlags) checkComplete(stderr io.Writer, missing []string) error {
+	if len(missing) == 0 {
 		return nil
 	}
+	problem := "no data from " + printable(strings.Join(missing, ", ")) + "; see aquifer fleet"
 	if f.Fleet {
 		return fail(exitFailed, "%s", problem)
 	}

@@ -18,16 +18,15 @@ func TestCommandsSayWhatTheyCover(t *testing.T) {
 		code                     exitCode
 		stderr                   string
 	}{
-		{"job cancel --all", leftOut, "", exitDone, "left out region ams; --fleet"},
-		{"job redrive --all", leftOut, "cluster", exitDone, "left out region ams; --fleet"},
-		{"job list", leftOut, "cluster", exitDone, "left out region ams; --fleet"},
+		{"job cancel --all", leftOut, "region", exitDone, "left out region ams; --fleet"},
+		{"job redrive --all", leftOut, "region", exitDone, "left out region ams; --fleet"},
+		{"job list", leftOut, "region", exitDone, "left out region ams; --fleet"},
 		{"job cancel --all --local", leftOut, "node", exitDone, "0 jobs cancelled"},
 		{"job cancel --all --fleet", lost, "fleet", exitFailed, "region ams were skipped"},
 		{"job list --fleet", lost, "fleet", exitFailed, "region ams were skipped"},
 		{"targets", leftOut, "region", exitDone, "covers 2 nodes of region ord; --fleet adds region ams"},
 		{"targets --json", `{"targets": []}`, "", exitDone, ""},
 		{"targets --fleet", lost, "fleet", exitFailed, "no data from region ams"},
-		{"targets --fleet", `{"targets": []}`, "fleet", exitFailed, "earlier release"},
 	} {
 		got := against(t, func(w http.ResponseWriter, r *http.Request) {
 			if scope := r.FormValue("scope"); scope != c.scope {

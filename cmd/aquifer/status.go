@@ -57,7 +57,7 @@ func (c *statusCommand) Run(p *process, node *client.Client) error {
 	if err != nil || s.Stats.Time == 0 {
 		return err
 	}
-	return c.checkComplete(p.stderr, c.scope(c.JSON), s.Stats.Coverage, s.Stats.MissingNodes)
+	return c.checkComplete(p.stderr, s.Stats.MissingNodes)
 }
 
 func (c *statusCommand) read(ctx context.Context, node *client.Client, stderr io.Writer) (s nodeStatus, err error) {
@@ -167,21 +167,17 @@ func (s nodeStatus) format(base string) string {
 
 // printTotals prints the rows that add up the nodes of a scope.
 func printTotals(row func(name, format string, args ...any), stats client.Stats) {
-	here := ""
 	if covered := formatCoverage(stats.Coverage); covered != "" {
 		row("covers", "%s", covered)
-		here = " at this node"
 	}
-	// An earlier release has no sums, or leaves a gap in them.
-	if sums, _ := stats.Other["sums"].(map[string]any); sums != nil && sums["partial"] == nil {
+	if sums, _ := stats.Other["sums"].(map[string]any); sums != nil {
 		accepted, _ := sums["accepted"].(float64)
 		stats.Accepted = int64(accepted)
 		stats.Other = sums
-		here = ""
 	}
-	row("jobs", "%d unfinished, %d in flight, %d delayed, %d accepted%s since the start",
-		stats.Backlog, stats.InFlight, stats.Delayed, stats.Accepted, here)
-	row("failures", "%s%s", formatFailures(stats), here)
+	row("jobs", "%d unfinished, %d in flight, %d delayed, %d accepted since the start",
+		stats.Backlog, stats.InFlight, stats.Delayed, stats.Accepted)
+	row("failures", "%s", formatFailures(stats))
 	row("webhooks", "%d pending", stats.PendingWebhooks)
 }
 

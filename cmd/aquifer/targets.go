@@ -37,8 +37,7 @@ type targetsListCommand struct {
 }
 
 func (c *targetsListCommand) Run(p *process, node *client.Client) error {
-	scope := c.scope(c.JSON)
-	report, err := node.TargetsIn(context.Background(), scope)
+	report, err := node.TargetsIn(context.Background(), c.scope(c.JSON))
 	if err != nil {
 		return c.explain(err)
 	}
@@ -54,14 +53,14 @@ func (c *targetsListCommand) Run(p *process, node *client.Client) error {
 	if covered := formatCoverage(report.Coverage); covered != "" && !c.JSON {
 		_, _ = fmt.Fprintln(p.stderr, "covers", covered)
 	}
-	return c.checkComplete(p.stderr, scope, report.Coverage, report.MissingNodes)
+	return c.checkComplete(p.stderr, report.MissingNodes)
 }
 
 // printList prints targets, and then backends.
 func (f targetFlags) printList(p *process, list client.TargetList) error {
 	if len(list.MissingNodes) > 0 {
-		fmt.Fprintf(p.stderr, "aquifer: warning: not confirmed by %s; a node that is down or runs an earlier release "+
-			"follows once it is back or upgraded\n", printable(strings.Join(list.MissingNodes, ", ")))
+		fmt.Fprintf(p.stderr, "aquifer: warning: not confirmed by %s; a node that is down follows once it is back\n",
+			printable(strings.Join(list.MissingNodes, ", ")))
 	}
 	if err := f.print(p.stdout, list.Targets); err != nil || len(list.Backends) == 0 {
 		return err

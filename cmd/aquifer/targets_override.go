@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -11,7 +10,7 @@ import (
 
 // resolveRoute returns the host of the route with the given name, or else the name.
 func resolveRoute(ctx context.Context, remote *client.Client, name string) string {
-	routes, _ := remote.Routes(ctx, "") // an earlier release has no GET /routes, and the override's request reports any other error
+	routes, _ := remote.Routes(ctx, "") // the override's own request reports an error
 	for _, r := range routes {
 		if r.Name == name {
 			return hostOfRoute(r)
@@ -55,8 +54,7 @@ func (c *limitCommand) Run(p *process, remote *client.Client) error {
 	}
 	ctx := context.Background()
 	host := resolveRoute(ctx, remote, string(c.Host))
-	scope := c.scope("")
-	list, err := remote.LimitTargetIn(ctx, scope, host, limits)
+	list, err := remote.LimitTargetIn(ctx, c.scope(""), host, limits)
 	if err != nil {
 		return c.explain(err)
 	}
@@ -66,9 +64,6 @@ func (c *limitCommand) Run(p *process, remote *client.Client) error {
 	reportLeftOut(p, list)
 	if err := c.print(p.stdout, c.summed(p, remote, c.scope(client.ScopeNode), host, list.Targets)); err != nil {
 		return err
-	}
-	if list.Scope != scope && !c.Node {
-		return errors.New("the node runs an earlier release, and has changed only itself; send the command to an upgraded node, or to each with --node")
 	}
 	return checkConfirmed(remote, list)
 }

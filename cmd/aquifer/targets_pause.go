@@ -11,7 +11,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
 // drainPollInterval is how often pause --wait reads the requests in flight.
@@ -34,7 +33,7 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ clien
 	if host := resolveRoute(ctx, remote, name); route == "" && host != name {
 		name, route = host, name
 	}
-	list, err := f.send(ctx, remote, name, route, paused)
+	list, err := remote.SetPausedIn(ctx, f.scope(client.ScopeRegion), name, route, paused)
 	if err != nil {
 		return list, false, f.explain(err)
 	}
@@ -42,7 +41,7 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ clien
 	shown.Backends = slices.DeleteFunc(slices.Clone(list.Backends), func(b client.BackendState) bool { return b.Name == wholeHost && route == "" })
 	// Deploy scripts pause routes and backends, and must not stop halfway because another node is down. They get a warning.
 	if isHost = route == "" && len(shown.Backends) == 0; isHost {
-		shown.MissingNodes = nil // checkNodes reports them
+		shown.MissingNodes = nil // checkConfirmed reports them
 	} else {
 		list.MissingNodes = nil
 	}
@@ -71,30 +70,12 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ clien
 	return list, isHost, reportFleetChange(p, remote, list)
 }
 
-// send requests the change. An earlier release knows only the scope fleet, and is then asked for its default.
-func (f pauseFlags) send(ctx context.Context, remote *client.Client, name, route string, paused bool) (client.TargetList, error) {
-	list, err := remote.SetPausedIn(ctx, f.scope(client.ScopeRegion), name, route, paused)
-	if fault.Is(err, fault.Invalid) && strings.Contains(err.Error(), "scope must be fleet or absent") {
-		return remote.SetPaused(ctx, name, route, paused)
-	}
-	return list, err
-}
-
-// checkNodes returns an error if a node of the region may have missed a change.
-func (f pauseFlags) checkNodes(remote *client.Client, list client.TargetList) error {
-	if list.Scope == "" && len(list.Backends) == 0 && !f.Node {
-		if h, err := remote.Health(context.Background()); err != nil || h.Cluster != nil {
-			return errors.New("the node runs an earlier release, and has changed only itself; send the command to an upgraded node, or to each with --node")
-		}
-	}
-	return checkConfirmed(remote, list)
-}
-
+// checkConfirmed returns an error if a node of the region may have missed a change.
 func checkConfirmed(remote *client.Client, list client.TargetList) error {
 	if len(list.MissingNodes) == 0 {
 		return nil
 	}
-	advice := "Repeat the command once all are back or upgraded."
+	advice := "Repeat the command once all are back."
 	isNode := func(name string) bool { return !strings.Contains(name, " ") } // unlike "region ams"
 	if slices.ContainsFunc(list.MissingNodes, isNode) {
 		if h, err := remote.Health(context.Background()); err == nil && h.Replication != nil {
@@ -108,9 +89,6 @@ func checkConfirmed(remote *client.Client, list client.TargetList) error {
 
 // reportFleetChange names the other regions that a change with --fleet has affected. It returns an error if one may have missed it.
 func reportFleetChange(p *process, remote *client.Client, list client.TargetList) error {
-	if list.Scope == "" {
-		return errors.New("the node runs an earlier release, which has ignored --fleet; repeat the command in each region without it")
-	}
 	if len(list.OtherRegions) == 0 {
 		fmt.Fprintln(p.stderr, "aquifer: warning: no other region uses the same address, so only this region is affected")
 	}
@@ -121,7 +99,7 @@ func reportFleetChange(p *process, remote *client.Client, list client.TargetList
 	}
 	if silent := regionsIn("unknown", list, list); silent != "" {
 		return errors.Join(fmt.Errorf("not confirmed by every node of %s; the other regions have the change; "+
-			"repeat the command once they are back or upgraded", silent), checkConfirmed(remote, list))
+			"repeat the command once they are back", silent), checkConfirmed(remote, list))
 	}
 	return nil
 }
@@ -178,7 +156,7 @@ func (c *pauseCommand) Run(p *process, remote *client.Client) error {
 	if c.Wait {
 		err = c.wait(p, remote, paused)
 	}
-	if err = cmp.Or(err, c.checkNodes(remote, paused)); err != nil || c.Local {
+	if err = cmp.Or(err, checkConfirmed(remote, paused)); err != nil || c.Local {
 		return err
 	}
 	if silent := regionsIn("unknown", paused, paused); isHost && silent != "" {
@@ -256,7 +234,7 @@ func (c *resumeCommand) Run(p *process, remote *client.Client) error {
 		reportLeftOut(p, resumed)
 	}
 	if err == nil {
-		err = c.checkNodes(remote, resumed)
+		err = checkConfirmed(remote, resumed)
 	}
 	if err != nil || c.Fleet {
 		return err

@@ -41,7 +41,6 @@ func TestPauseAndResumeReportTheRegionsThatTheyReach(t *testing.T) {
 		fails          bool
 		want           string
 	}{
-		{"pause gpu --fleet --wait", "", nil, true, "has ignored --fleet"},
 		{"pause gpu --fleet", "fleet", nil, false, "only this region is affected"},
 		{"pause gpu --fleet", "fleet", ams, false, "paused in region ams"},
 		{"resume gpu", "", ams, false, "still paused in region ams"},

@@ -53,9 +53,6 @@ func reportLeftOut(p *process, list client.TargetList) {
 		fmt.Fprintf(p.stderr, "aquifer: not running: %s; a node gets the change when it starts, if it can reach another member\n",
 			printable(strings.Join(list.StoppedNodes, ", ")))
 	}
-	if list.OnlyThisNode && list.LeftOut == nil { // v0.10.0 does not name them
-		fmt.Fprintln(p.stderr, "aquifer: left out the other nodes; --fleet includes them")
-	}
 }
 
 // warnIfHostRuns warns if the URL of a backend, which stands only for that backend, is also the target of jobs.
@@ -89,7 +86,7 @@ func (f targetFlags) summed(
 		return own
 	}
 	report, err := remote.TargetsIn(context.Background(), scope)
-	if err != nil || report.Scope == "" {
+	if err != nil {
 		fmt.Fprintln(p.stderr, "aquifer: warning: the table covers only this node")
 		return own
 	}
@@ -106,7 +103,7 @@ func (f targetFlags) summed(
 // unnoticed.
 func warnIfUnused(p *process, remote *client.Client, scope, name, advice string) {
 	host := hostOf(name)
-	routes, _ := remote.Routes(context.Background(), "") // an earlier release has no GET /routes
+	routes, _ := remote.Routes(context.Background(), "") // the routes serve only this warning
 	if slices.ContainsFunc(routes, func(r client.Route) bool { return hostOfRoute(r) == host }) {
 		return
 	}

@@ -2,9 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
@@ -21,9 +19,6 @@ func (c *wsDeleteCommand) Run(p *process, node *client.Client) error {
 		return fail(exitUsage, "exactly one of --session and --key is required")
 	}
 	err := node.DeleteTranscript(context.Background(), client.TranscriptQuery{SessionID: string(c.Session), Key: string(c.Key)})
-	if rejected, ok := errors.AsType[*client.Error](err); ok && rejected.Status == http.StatusMethodNotAllowed {
-		return fail(exitUsage, "the node at %s does not delete transcripts: it runs v0.8.0 or earlier", c.shown())
-	}
 	if err != nil {
 		return c.explain(err)
 	}

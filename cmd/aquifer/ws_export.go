@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"unicode"
@@ -29,9 +28,6 @@ func (c *wsExportCommand) Run(p *process, node *client.Client) error {
 	}
 	query := client.TranscriptQuery{SessionID: string(c.Session), Key: string(c.Key), After: string(c.After)}
 	lines, err := node.Transcript(context.Background(), query)
-	if errors.Is(err, client.ErrForeign) {
-		return fail(exitUsage, "the server at %s does not export transcripts: it runs v0.2.0 or earlier, or is not a node", c.shown())
-	}
 	if err != nil {
 		return c.explain(err)
 	}

@@ -93,7 +93,7 @@ func (p *RedrivePage) valid() bool { return p.Redriven != nil }
 // RedriveFailed redrives one page of the node's failed jobs that match a filter, from newest to oldest. It skips jobs that have been
 // redriven before, so a caller may safely retry. RedriveMatching takes more filters and covers a cluster.
 func (c *Client) RedriveFailed(ctx context.Context, f RedriveFilter) (RedrivePage, error) {
-	params := Query{UserID: f.UserID, Target: f.Target, Reason: f.Reason, Since: f.Since, Until: f.Until}.params(ScopeNode)
+	params := Query{UserID: f.UserID, Target: f.Target, Reason: f.Reason, Since: f.Since, Until: f.Until}.params()
 	if f.Cursor != "" {
 		params.Set("cursor", f.Cursor)
 	}

@@ -17,7 +17,7 @@ func (c *Client) Delete(ctx context.Context, id string) error {
 // DeleteMatching deletes the finished jobs that match q as the caller iterates, and yields their IDs. Errors are as
 // for CancelMatching.
 func (c *Client) DeleteMatching(ctx context.Context, q Query) iter.Seq2[string, error] {
-	deletion := request{method: http.MethodDelete, path: "/jobs", query: q.params(ScopeCluster)}
+	deletion := request{method: http.MethodDelete, path: "/jobs", query: q.params()}
 	if q.All {
 		deletion.query.Set("all", "true")
 	}

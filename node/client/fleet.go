@@ -16,7 +16,6 @@ func (c *Client) FleetHealth(ctx context.Context) (FleetHealth, error) {
 }
 
 // FleetHealthIn is FleetHealth with only the outages, overrides and undelivered webhooks of the nodes in a scope.
-// A node of v0.11.0 ignores the scope, and reports neither DownHosts nor NoticeDetails.
 func (c *Client) FleetHealthIn(ctx context.Context, scope string) (FleetHealth, error) {
 	query := queryOf(map[string]string{"scope": scope})
 	return fetch[FleetHealth](ctx, c, request{method: http.MethodGet, path: "/fleet/health", query: query})

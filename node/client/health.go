@@ -12,7 +12,7 @@ type Health struct {
 	Queues    Queues     `json:"queues"`
 	Cluster   *Cluster   `json:"cluster,omitzero"` // nil outside a cluster
 	Regions   *Regions   `json:"regions,omitzero"` // nil for a node without regions
-	Pools     *PoolsByID `json:"pools,omitzero"`   // nil for a node of a release without pools
+	Pools     *PoolsByID `json:"pools,omitzero"`
 
 	Replication *Replication `json:"replication,omitzero"` // nil without replication
 	WebSocket   WebSockets   `json:"websocket,omitzero"`

@@ -47,7 +47,7 @@ type Job struct {
 	RetriesFromTarget bool   `json:"retries_from_target,omitzero"` // MaxRetries is set in the target's entry, not by the job
 	FinalURL          string `json:"final_url,omitzero"`           // where redirects have led, with secrets redacted; empty in a list
 
-	Progress Progress `json:"progress,omitzero"` // zero at a node of an earlier release
+	Progress Progress `json:"progress,omitzero"`
 }
 
 // Progress divides the time since a job was accepted into waiting and running.

@@ -110,7 +110,7 @@ func (h HeaderChanges) body() any {
 	return h
 }
 
-// RedriveWith is Redrive with other headers. If c leads to a v0.3.0 node, that node ignores them.
+// RedriveWith is Redrive with other headers.
 func (c *Client) RedriveWith(ctx context.Context, id string, changes HeaderChanges) (Receipt, error) {
 	return c.receipt(ctx, request{method: http.MethodPost, path: pathOf(id) + "/redrive", body: changes.body()})
 }

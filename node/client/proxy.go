@@ -60,8 +60,7 @@ func (c *Client) Proxy(ctx context.Context, s Submission) (*Proxied, error) {
 	kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	stream := kind == "text/event-stream" && resp.StatusCode == http.StatusOK
 	switch {
-	case resp.Header.Get("X-Aquifer-Target-Response") != "",
-		!stream && header(resp.Header, "Durability") != "": // older nodes mark a relayed response only with this header
+	case resp.Header.Get("X-Aquifer-Target-Response") != "":
 		p.Response = resp
 	case stream:
 		p.Events = c.proxyEvents(ctx, resp.Body, cancel)

@@ -67,14 +67,8 @@ func (t *Totals) add(p page) {
 	}
 }
 
-// params returns the query string for a route. It omits the route's default scope, because a v0.3.0 node rejects that parameter.
-func (q Query) params(routeScope string) url.Values {
-	if q.Scope == ScopeRegion {
-		q.Scope = ScopeCluster // earlier releases know only this name
-	}
-	if q.Scope == routeScope {
-		q.Scope = ""
-	}
+// params returns the query string.
+func (q Query) params() url.Values {
 	params := queryOf(map[string]string{
 		"user_id": q.UserID, "status": string(q.Status), "target": q.Target, "webhook": string(q.Webhook), "receiver": q.Receiver,
 		"response_status": q.ResponseStatus, "reason": q.Reason, "key_prefix": q.KeyPrefix, "order_key": q.OrderKey, "scope": q.Scope,
@@ -114,7 +108,7 @@ func (e *SkippedNodesError) Error() string {
 // List iterates over jobs from newest to oldest. It fetches pages as needed and stops after an error. Listed jobs have no
 // headers, attempts or result.
 func (c *Client) List(ctx context.Context, q Query) iter.Seq2[Job, error] {
-	list := request{method: http.MethodGet, path: "/jobs", query: q.params(ScopeNode)}
+	list := request{method: http.MethodGet, path: "/jobs", query: q.params()}
 	return untilError(paginate(ctx, c, list, q, func(p page) []Job { return p.Jobs }))
 }
 
@@ -129,10 +123,7 @@ func (c *Client) CancelMatching(ctx context.Context, q Query) iter.Seq2[string, 
 
 // CancelMatchingFunc is CancelMatching, and calls queued for each page with the number of webhooks that report its cancellations.
 func (c *Client) CancelMatchingFunc(ctx context.Context, q Query, queued func(webhooks int)) iter.Seq2[string, error] {
-	if q.Webhook == job.WebhookPending {
-		q.Receiver = cmp.Or(q.Receiver, "*") // an older release rejects this, and would otherwise report that nothing matches
-	}
-	params := q.params(ScopeCluster)
+	params := q.params()
 	if q.All {
 		params.Set("all", "true")
 	}
@@ -147,8 +138,8 @@ func (c *Client) CancelMatchingFunc(ctx context.Context, q Query, queued func(we
 // Status and ResponseStatus it selects failed jobs. It skips jobs that have been redriven before, and cancelled jobs unless Reason
 // selects them. Errors are as for CancelMatching.
 func (c *Client) RedriveMatching(ctx context.Context, q Query, changes HeaderChanges) iter.Seq2[Receipt, error] {
-	q.Scope = cmp.Or(q.Scope, ScopeCluster)
-	redrive := request{method: http.MethodPost, path: "/jobs/redrive", query: q.params(ScopeNode), body: changes.body()}
+	q.Scope = cmp.Or(q.Scope, ScopeRegion)
+	redrive := request{method: http.MethodPost, path: "/jobs/redrive", query: q.params(), body: changes.body()}
 	return paginate(ctx, c, redrive, q, func(p page) []Receipt { return p.Redriven })
 }
 

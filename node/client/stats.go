@@ -34,7 +34,7 @@ func (c *Client) StatsIn(ctx context.Context, scope string) (Stats, error) {
 	return fetch[Stats](ctx, c, request{method: http.MethodGet, path: "/stats", query: queryOf(map[string]string{"scope": scope})})
 }
 
-// Coverage says what a report with a scope covers. It is zero if the node runs an earlier release, and has reported only itself.
+// Coverage says what a report with a scope covers.
 type Coverage struct {
 	Scope  string `json:"scope,omitzero"`
 	Region string `json:"region,omitzero"` // that of the node that responds

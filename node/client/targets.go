@@ -106,7 +106,7 @@ type TargetList struct {
 	OnlyThisNode bool `json:"only_this_node,omitzero"`
 	// LeftOut names the other nodes and regions that the change of a host does not cover. A region's name follows the word "region".
 	LeftOut []string `json:"left_out,omitzero"`
-	// Scope repeats the scope of a change, unless the node runs an earlier release and has ignored it.
+	// Scope repeats the scope of a change.
 	Scope string `json:"scope,omitzero"`
 	// PendingWebhooks is how many webhooks the node had for a host when it was resumed.
 	PendingWebhooks int `json:"pending_webhooks,omitzero"`

@@ -53,7 +53,7 @@ func (c *Client) Watch(ctx context.Context, id, lastID string) iter.Seq2[Event, 
 	return c.jobEvents(ctx, id, lastID, nil)
 }
 
-// Observe is like Watch, but the job's webhook is still delivered, unless the job is on a node of v0.3.0 or earlier.
+// Observe is like Watch, but the job's webhook is still delivered.
 func (c *Client) Observe(ctx context.Context, id, lastID string) iter.Seq2[Event, error] {
 	return c.jobEvents(ctx, id, lastID, url.Values{"observe": {"true"}})
 }

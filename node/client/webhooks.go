@@ -4,8 +4,6 @@ import (
 	"context"
 	"iter"
 	"net/http"
-
-	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
 // CancelWebhook drops a job's pending webhook, which becomes failed. It returns a Conflict fault if the webhook has not begun, or has
@@ -17,14 +15,9 @@ func (c *Client) CancelWebhook(ctx context.Context, id string) error {
 
 // RedriveWebhookWith is RedriveWebhook with headers that replace the webhook's headers of the same names.
 func (c *Client) RedriveWebhookWith(ctx context.Context, id string, headers map[string]string) error {
-	var got struct {
-		HeadersReplaced bool `json:"headers_replaced"`
-	}
 	body := HeaderChanges{WebhookHeaders: headers}.body()
-	_, err := c.call(ctx, request{method: http.MethodPost, path: pathOf(id) + "/webhook/redrive", body: body}, &got)
-	if err == nil && len(headers) > 0 && !got.HeadersReplaced {
-		return fault.New(fault.Invalid, "the node runs an older release, and has queued the webhook of job %s with its old headers", id)
-	}
+	redrive := request{method: http.MethodPost, path: pathOf(id) + "/webhook/redrive", body: body}
+	_, err := c.call(ctx, redrive, &struct{}{})
 	return err
 }
 
@@ -32,6 +25,6 @@ func (c *Client) RedriveWebhookWith(ctx context.Context, id string, headers map[
 // It requires q.Webhook, and with headers also q.Receiver. Errors are as for CancelMatching.
 func (c *Client) RedriveWebhooks(ctx context.Context, q Query, headers map[string]string) iter.Seq2[string, error] {
 	body := HeaderChanges{WebhookHeaders: headers}.body()
-	redrive := request{method: http.MethodPost, path: "/webhooks/redrive", query: q.params(ScopeCluster), body: body}
+	redrive := request{method: http.MethodPost, path: "/webhooks/redrive", query: q.params(), body: body}
 	return paginate(ctx, c, redrive, q, func(p page) []string { return p.Queued })
 }

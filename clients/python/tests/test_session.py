@@ -189,8 +189,7 @@ def test_a_site_without_replay_is_named(chat: Chat) -> None:
         pass
 
 
-@pytest.mark.parametrize("first", ['{"type":"heartbeat"}', '{"type":"status","state":"replaying"}'])
-def test_a_waiting_room_loses_and_repeats_no_command(first: str) -> None:
+def test_a_waiting_room_loses_and_repeats_no_command() -> None:
     admit = threading.Event()
 
     def front_door(socket: ServerConnection) -> None:
@@ -200,7 +199,7 @@ def test_a_waiting_room_loses_and_repeats_no_command(first: str) -> None:
         with suppress(TimeoutError):
             while True:
                 socket.recv(0)
-        for message in (first, '{"type":"heartbeat"}', '{"type":"status","state":"connected"}'):
+        for message in ('{"type":"heartbeat"}', '{"type":"status","state":"connected"}'):
             socket.send(message)
         for n, text in enumerate(socket, 1):
             command = json.loads(text)

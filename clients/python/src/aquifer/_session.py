@@ -206,7 +206,7 @@ class AsyncSession:
         writing = asyncio.create_task(_write(socket, outbox))
         try:
             text = await _read(socket, _MAX_SILENCE) if socket.subprotocol == SUBPROTOCOL else ""
-            heartbeats = text == _HEARTBEAT  # a node of v0.8.0 sends none
+            heartbeats = text == _HEARTBEAT
             if not text or (self._state.site and not heartbeats):
                 raise SessionError("no_replay", NEEDS_REPLAY)
             if not self._accepted:
@@ -234,8 +234,8 @@ class AsyncSession:
         connected = m.get("state") == "connected"
         if connected or message or m["type"] == "command_recorded":
             self._backoff.reset()
-        # A node starts with one of these. Earlier messages come from a front door, which may discard commands.
-        from_node = m["type"] == "heartbeat" or m.get("state") == "replaying"
+        # A node starts with a heartbeat. Earlier messages come from a front door, which may discard commands.
+        from_node = m["type"] == "heartbeat"
         # A site's commands must not pass a loss marker, which precedes the status connected.
         if not self._outbox and (connected or (from_node and not self._state.site)):
             self._outbox = outbox

@@ -25,9 +25,6 @@ const (
 	handoffLimit = time.Minute
 )
 
-// ErrTooOld means that the node has no Batches API.
-var ErrTooOld = errors.New("the node is too old for aquifer batch; upgrade it, or leave out --server and --route")
-
 // ErrUnavailable wraps the last error of a request that the node has not served in time.
 var ErrUnavailable = errors.New("the node is unavailable")
 
@@ -119,8 +116,6 @@ func (c *Client) try(ctx context.Context, q call) (temporary bool, err error) {
 	c.reached = c.reached || resp.StatusCode == http.StatusOK
 	body := &watchedReader{Reader: resp.Body}
 	switch {
-	case resp.Header.Get("X-Aqueduct-Job-Id") != "": // the node has passed the request to the provider
-		return false, ErrTooOld
 	case resp.StatusCode != http.StatusOK:
 		return resp.StatusCode >= http.StatusInternalServerError || resp.StatusCode == http.StatusTooManyRequests, statusError(resp)
 	case q.read != nil:
@@ -133,7 +128,7 @@ func statusError(resp *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10)) // the status may have to do
 	var body sdkerror.Body
 	if json.Unmarshal(text, &body) != nil && resp.StatusCode == http.StatusNotFound {
-		return errors.New("the server has no routes, so it is not an Aquifer node or is too old for aquifer batch")
+		return errors.New("the server has no routes, so it is not an Aquifer node")
 	}
 	return &StatusError{resp.StatusCode, llm.ErrorMessage(text), body.Error.Code}
 }

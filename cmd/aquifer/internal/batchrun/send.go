@@ -120,7 +120,7 @@ func (s *sender) stop(ctx context.Context) {
 	}
 }
 
-// checkListed returns errIncomplete if a list lacks a running batch. Nodes of an earlier release do not mark such a list.
+// checkListed returns errIncomplete if a list lacks a running batch.
 func (s *sender) checkListed(batches []batchwire.Batch) error {
 	for _, p := range s.running {
 		if !p.gone && !slices.ContainsFunc(batches, func(b batchwire.Batch) bool { return b.ID == p.ID }) {
@@ -145,7 +145,7 @@ func (s *sender) connect(ctx context.Context) error {
 	}
 	if s.client, err = s.Connect(s.input.api, tag, s.journal.file); err == nil {
 		s.client.onRetry = s.showOutage
-		err = s.client.Drain(ctx, earlier) // also finds a node that is too old, before it passes an upload on
+		err = s.client.Drain(ctx, earlier)
 	}
 	if errors.Is(err, errIncomplete) {
 		if !s.state.resumed || s.state.startedOver { // no earlier result is needed
