@@ -13,7 +13,7 @@ import (
 type deleteCommand struct {
 	IDs    []nonEmpty  `arg:"" optional:"" name:"id" help:"Ids of finished jobs."`
 	All    bool        `group:"Finished jobs, instead of ids:" help:"All finished jobs."`
-	Filter filterFlags `embed:"" group:"Finished jobs, instead of ids:"`
+	Filter filterFlags `embed:"" group:"Finished jobs, instead of ids:" set:"statuses=completed or failed" set:"deliveries=none"`
 	JSON   bool        `name:"json" help:"Print each deleted job's id as a line of JSON."`
 	nodeFlags
 }
@@ -67,6 +67,7 @@ func (*deleteCommand) examples() string {
 	return `Examples:
   aquifer job delete ID
   aquifer job delete --user alice --fleet
+  aquifer job delete --until 7d
   aquifer job delete --status failed --target api.example.com
 
 The command removes each job with its result and its credentials, frees its idempotency key, and prints its id.

@@ -14,18 +14,20 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// filterFlags select the jobs to list, cancel, redrive or delete.
+// filterFlags select the jobs to list, cancel, redrive or delete. A command that rejects some states sets the
+// help variables statuses and deliveries.
 type filterFlags struct {
 	User           nonEmpty       `once:"" help:"Only jobs of this user." placeholder:"NAME"`
-	Status         nonEmpty       `once:"" help:"Only jobs in this status: queued, completed or failed." placeholder:"STATUS"`
+	Status         nonEmpty       `once:"" help:"Only jobs in this status: ${statuses=queued, completed or failed}." placeholder:"STATUS"`
 	To             nonEmpty       `once:"" name:"target" help:"Only jobs for this target: its host, or its URL without a path." placeholder:"HOST[:PORT]"`
 	ResponseStatus nonEmpty       `once:"" help:"Only jobs whose latest response had this status, such as 401 or 4xx." placeholder:"CODE"`
 	Reason         nonEmpty       `once:"" help:"Only jobs whose failure reason starts with this text." placeholder:"TEXT"`
 	KeyPrefix      nonEmpty       `once:"" help:"Only jobs whose idempotency key starts with this text." placeholder:"TEXT"`
 	OrderKey       nonEmpty       `once:"" help:"Only jobs with this order key." placeholder:"TEXT"`
-	Hook           nonEmpty       `once:"" name:"webhook" help:"Only jobs whose delivery is in this state: none, pending, delivered, rejected, failed or skipped." placeholder:"STATE"`
+	Hook           nonEmpty       `once:"" name:"webhook" help:"Only jobs whose delivery is in this state: ${deliveries=none, pending}, delivered, rejected, failed or skipped." placeholder:"STATE"`
 	Receiver       nonEmpty       `once:"" help:"Only jobs whose webhook goes to this host." placeholder:"HOST[:PORT]"`
-	Since          *time.Duration `once:"" help:"Only jobs that finished, or are unfinished and were accepted, within this time, such as 30m." placeholder:"TIME"`
+	Since          *time.Duration `once:"" help:"Only jobs that finished, or are unfinished and were accepted, within this time, such as 30m or 7d." placeholder:"TIME"`
+	Until          *time.Duration `once:"" help:"Like --since, but only jobs that are older than this." placeholder:"TIME"`
 	Scope          filterScope    `embed:""`
 }
 
@@ -55,6 +57,9 @@ func (f filterFlags) query() (client.Query, error) {
 	}
 	if f.Since != nil {
 		q.Since = time.Now().Add(-*f.Since)
+	}
+	if f.Until != nil {
+		q.Until = time.Now().Add(-*f.Until)
 	}
 	return q, nil
 }

@@ -15,7 +15,7 @@ import (
 type redriveCommand struct {
 	ID            *nonEmpty   `arg:"" optional:"" name:"id" help:"Id of one finished job."`
 	All           bool        `group:"Finished jobs, instead of an id:" help:"All failed jobs, except cancelled jobs."`
-	Filter        filterFlags `embed:"" group:"Finished jobs, instead of an id:"`
+	Filter        filterFlags `embed:"" group:"Finished jobs, instead of an id:" set:"statuses=completed or failed"`
 	Header        []string    `sep:"none" help:"Header to set in the new jobs, such as a new Authorization. May be repeated." placeholder:"'NAME: VALUE'"`
 	WebhookHeader []string    `sep:"none" help:"Header to set in their webhooks. May be repeated." placeholder:"'NAME: VALUE'"`
 	WebhookOnly   bool        `help:"Send the webhooks again, and run no job. A filter needs --webhook."`

@@ -45,3 +45,9 @@ def test_job_waits_for_its_order_key(client: aquifer.Client, job: aquifer.Submis
     assert (second["order_key"], second["waiting"]["waits_for"]) == ("7", first)
     client.submit(**job | {"idempotent_key": "c", "order_key": 8, "delay_ms": 3_600_000})
     assert client.cancel_jobs(user_id=job["user_id"], order_key=7) == [second["job_id"], first]
+
+
+def test_docstring_names_each_method_with_a_filter() -> None:
+    methods = [name for name in vars(aquifer.Client) if name.endswith("_jobs")]
+    assert methods
+    assert [name for name in methods if name not in (aquifer.Client.__doc__ or "")] == []

@@ -30,9 +30,9 @@ class Client:
     timeouts, TLS or proxy settings; close closes it too.
 
     Methods raise APIError for an error response, and httpx2.TransportError if the connection fails. wait, events and
-    response first reconnect for patience seconds without progress. list_jobs, cancel_jobs and redrive_jobs wait out
-    temporary rejections for as long, and end with SkippedNodesError if they missed a node of the cluster. The other
-    methods do not retry.
+    response first reconnect for patience seconds without progress. list_jobs, cancel_jobs, delete_jobs and redrive_jobs
+    wait out temporary rejections for as long, and end with SkippedNodesError if they missed a node of the cluster. The
+    other methods do not retry.
     """
 
     def __init__(
