@@ -13,7 +13,7 @@ import (
 type deleteCommand struct {
 	IDs    []nonEmpty  `arg:"" optional:"" name:"id" help:"Ids of finished jobs."`
 	All    bool        `group:"Finished jobs, instead of ids:" help:"All finished jobs."`
-	Filter filterFlags `embed:"" group:"Finished jobs, instead of ids:" set:"statuses=completed or failed" set:"deliveries=none"`
+	Filter filterFlags `embed:"" group:"Finished jobs, instead of ids:" set:"statuses=completed or failed" set:"deliveries=none"` //nolint:staticcheck // kong reads repeated tags
 	JSON   bool        `name:"json" help:"Print each deleted job's id as a line of JSON."`
 	nodeFlags
 }
