@@ -159,6 +159,7 @@ func (f *regionalFleet) addRegion(region endpoint) error {
 		m.setDefaults("")
 		m.Env["FLY_REGION"], m.Env["FLY_APP_NAME"] = string(region), flyApp
 		m.Env["AQUIFER_WS_PING_INTERVAL_SECONDS"] = "1"
+		m.Env["AQUIFER_TRUSTED_NETWORKS"] = "loopback"
 		f.nodes[region] = append(f.nodes[region], m)
 	}
 	for _, m := range f.nodes[region] {
