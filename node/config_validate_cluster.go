@@ -72,7 +72,6 @@ func (c *Config) unmetCondition(s settings.Setting) string {
 
 func (c *Config) checkRegions(r *settings.Report) {
 	regions := c.Regions
-	// A program that was written for an earlier release leaves the field empty.
 	r.Check(slices.Contains([]string{"", "off", "jobs", "all"}, regions.Failover), "AQUIFER_REGION_FAILOVER", "one of off, jobs, all", regions.Failover)
 	if !regions.enabled() {
 		return
@@ -166,8 +165,8 @@ func (c *Config) valkeyRequired() bool {
 	return c.shares() || c.Replication.enabled() || c.Cluster.Enabled && c.Cluster.Provider == providerValkey && c.Cluster.ValkeyURL == c.Valkey.URL
 }
 
-// warnOfTranscriptStore reports Valkey settings that the store "auto" cannot use. They are no error, because v0.1.0
-// started with them.
+// warnOfTranscriptStore reports Valkey settings that the store "auto" cannot use. They are no error, because the node
+// needs no Valkey then.
 func (c *Config) warnOfTranscriptStore(r *settings.Report) {
 	if !c.WebSocket.Enabled || c.WebSocket.Store != "auto" || c.Valkey.URL == "" || c.valkeyRequired() {
 		return

@@ -130,7 +130,7 @@ func (l *reloader) regionDigests() map[string][]string {
 }
 
 // fileSum returns a hash of what the YAML file configures, including the API keys. Comments and order do not affect it.
-// A new field of Route needs omitempty, or the hash would differ from that of the previous release.
+// A new field of Route changes it; see drift.message.
 func (c *Config) fileSum() [sha256.Size]byte {
 	routes := convertValues(c.Routes, func(r Route) []any {
 		r.Listen = "" // each node may have an address of its own

@@ -95,7 +95,7 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 		case strings.Contains(rt.Pattern, " /jobs/{id}"):
 			a = attempt{strings.Replace(rt.Pattern, "{id}", id, 1), "", 404, `{"error":"job not found: ` + id + `"}`}
 		case strings.Contains(rt.Pattern, " /batches/{id}"), rt.Pattern == "DELETE /files/{id}":
-			// see TestOperatorRoutesConfineUserTokensToTheirBatches in internal/systemtest/batches
+			// see TestOperatorRoutesConfineUserTokensToTheirBatches in systemtest/batches
 			continue
 		case !listed:
 			t.Errorf("%s serves user tokens, and has no case in this test", rt.Pattern)

@@ -77,9 +77,6 @@ func (a absentees) Lost(results bool) (regions []string, err error) {
 func (a absentees) Retired(region string) bool {
 	// A takeover may have covered only some nodes, or have left jobs without a copy.
 	takenOver := a.w.regionMoves.TakenOver(region) && !slices.Contains(a.w.census.RegionsWith(census.Jobs), region)
-	if r := a.w.storage.replicator; r != nil && a.w.census.TakenOverWithin(r.StaleAfter()/2) {
-		takenOver = false // v0.11.0 finishes a takeover before its members have seen their inboxes
-	}
 	return (takenOver || a.w.regionMoves.Retired(region)) && len(a.w.regions.Responding()[region]) == 0
 }
 

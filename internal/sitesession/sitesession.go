@@ -151,7 +151,7 @@ func IsNamed(params url.Values) bool {
 	return params.Get(ParamNamed) != "" || !IsRandom(params.Get("session_id"))
 }
 
-// StoredID returns the ID of the transcript. It starts with a space, so /websocket rejects it, also in earlier releases. A name and
+// StoredID returns the ID of the transcript. It starts with a space, so /websocket rejects it. A name and
 // a secret ID never share a transcript, because only the sockets of a name are checked at the backend.
 func (s *Site) StoredID(params url.Values) string {
 	var browser string

@@ -215,7 +215,7 @@ export function rawMessage(payload) {
  * @property {number} [maxBackoffMs]
  * @property {number} [handshakeTimeoutMs] Bounds one attempt to connect.
  * @property {number} [confirmTimeoutMs] How long a connection may stay silent while a command is unrecorded. The default is
- *   10 s, or 60 s with a node of v0.8.0 or earlier, which sends no heartbeats.
+ *   10 s, or 60 s until the node's first heartbeat.
  * @property {number} [maxPending] How many commands may be unrecorded before send throws.
  * @property {number} [maxMessageBytes] The largest command. Match the node's AQUIFER_WS_MAX_MESSAGE_BYTES.
  */
@@ -1034,7 +1034,7 @@ export class ResumingWebSocket extends SocketBase {
   #receive(message) {
     const { type, message_id: id } = message;
     if (type === "error") {
-      if (id !== "opened") this.#receiveError(message); // a node of v0.9.0 rejects that message
+      this.#receiveError(message);
     } else if (type === "loss") {
       if (!this.#history) throw closeOrLoss(message); // an earlier marker belongs to an earlier connection
     } else if (type === "status") {

@@ -31,7 +31,6 @@ export async function replayFetch(...args) {
 
   const handle = StreamHandle.create(url, options, args[1]?.replayName);
   const reader = new ResumingReader(handle, options.signal, ordinary);
-  // A node of v0.10.0 would pass a second parameter on to the backend.
   const marked = withParameters(url, [`stream=${handle.state.id}${ordinary ? "&" : ""}`]);
   const opened = await reader.open((signal) => send(marked, { ...options, signal }));
   if (!handle.isEchoedBy(opened.response)) noteMissingEcho(url, opened.response);

@@ -313,13 +313,6 @@ test("a socket that was closed offline reaches the node before its successor", a
   assert.match(f.socket.url, /ticket=2/);
 });
 
-test("a node of v0.9.0 may reject the message opened", async (t) => {
-  const f = start(t);
-  await f.connect();
-  f.receive({ ...failed("invalid_message"), message_id: "opened" }, event(1, "1"));
-  assert.deepEqual(await f.events(), ["1"]);
-});
-
 const NEVER = [600, 620];
 const fromNode = { status: 204, headers: new Set(["X-Aquifer-Replay"]) };
 for (const [name, scheme, respond, [least, most]] of [

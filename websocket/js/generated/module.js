@@ -918,7 +918,7 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
   #receive(message) {
     const { type, message_id: id } = message;
     if (type === "error") {
-      if (id !== "opened") this.#receiveError(message);
+      this.#receiveError(message);
     } else if (type === "loss") {
       if (!this.#history) throw closeOrLoss(message);
     } else if (type === "status") {

@@ -127,9 +127,9 @@ reason),wasClean:true};if(connecting)this.#leave(new Error("the socket was close
 this.#ended)return;if(!this.#online){_ResumingWebSocket.#closedOffline.add(this);this.#queueClose(ABNORMAL_CLOSURE)}if(this.#unconfirmed.size>0)return;if(this.#named)
 return this.#leave(this.#closing);this.#site.onlyClosing=true;if(this.#online)this.#sendClose();this.#queueClose(this.#closing)}#submit(payload,id){try{if(!this.#ended)
 this.#session.send(payload,id)}catch(error){this.#log(error);this.#leave({code:1009,reason:"message too big",wasClean:true})}}#receive(message){const{type,message_id:id}=message;
-if(type==="error"){if(id!=="opened")this.#receiveError(message)}else if(type==="loss"){if(!this.#history)throw closeOrLoss(message)}else if(type==="status"){if(message.
-state==="connected")this.#connected(message.subprotocol)}else if(type==="command_recorded"||type==="command_relayed"){this.#bufferedAmount-=this.#unconfirmed.get(
-id)??0;this.#unconfirmed.delete(id);this.#continueClosing()}else if(this.#history){this.#history.push(message)}else{this.#outage=null;this.#queueMessage(message)}}#receiveError(message){
+if(type==="error"){this.#receiveError(message)}else if(type==="loss"){if(!this.#history)throw closeOrLoss(message)}else if(type==="status"){if(message.state==="\
+connected")this.#connected(message.subprotocol)}else if(type==="command_recorded"||type==="command_relayed"){this.#bufferedAmount-=this.#unconfirmed.get(id)??0;
+this.#unconfirmed.delete(id);this.#continueClosing()}else if(this.#history){this.#history.push(message)}else{this.#outage=null;this.#queueMessage(message)}}#receiveError(message){
 const{reason,code=0}=message;if(reason!=="handshake_rejected"&&reason!=="backend_refused"){throw closeOrLoss(message)}const error=new Error(`${reason} with stat\
 us ${code}${message.error?`: ${message.error}`:""}`);if(this.#hasFallback&&this.#history&&reason==="handshake_rejected")throw new NoSessionError(error.message);
 if(!isTemporary(code)||reason==="backend_refused"&&this.#history)throw error;this.#rejection=error}#connected(protocol=""){this.#outage=null;this.#online=this.#site.
