@@ -61,7 +61,7 @@ func TestBackendsAreReadAndPrintedWithoutKeys(t *testing.T) {
 func TestKeyFileIsReadAsEditorsSaveIt(t *testing.T) {
 	for _, saved := range []string{"k-1", "k-1\n", " k-1\r\n\r\n", "\ufeffk-1\r\n", "\xff\xfek\x00-\x001\x00\r\x00\n\x00", `"k-1"`} {
 		c, err := configWithKeyFile(t, `backends: [{url: "http://a.test", api_key_file: key}]`, saved)
-		if err != nil || (*c.Routes["llm"].Backends)[0].APIKey != "k-1" {
+		if err != nil || c.Routes["llm"].Backends[0].APIKey != "k-1" {
 			t.Errorf("%q: got %v", saved, err)
 		}
 	}

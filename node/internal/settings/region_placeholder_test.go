@@ -12,7 +12,7 @@ const regionalBackend = `routes: {llm: {backends: [{url: "http://{region}.gpu.in
 func TestBackendURLNamesTheNodesRegion(t *testing.T) {
 	for _, variable := range []string{"AQUIFER_REGION", "FLY_REGION"} {
 		c := mustConfig(t, "CONFIG_PATH="+writeFile(t, regionalBackend), variable+"=ams")
-		if got := (*c.Routes["llm"].Backends)[0].URL; got != "http://ams.gpu.internal:8000" {
+		if got := c.Routes["llm"].Backends[0].URL; got != "http://ams.gpu.internal:8000" {
 			t.Errorf("with %s, the URL is %q", variable, got)
 		}
 	}

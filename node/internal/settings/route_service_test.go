@@ -2,6 +2,7 @@ package settings_test
 
 import (
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -42,7 +43,7 @@ func TestServiceKeysOfARouteAreChecked(t *testing.T) {
 		}
 	}
 	got := configOfFile(t, `routes: {a: {url: "http://b:3000", listen: ":3000", anonymous: true, api: http}}`).Routes["a"]
-	if want := (node.Route{URL: "http://b:3000", Listen: ":3000", Anonymous: true, PlainHTTP: true}); got != want {
+	if want := (node.Route{URL: "http://b:3000", Listen: ":3000", Anonymous: true, PlainHTTP: true}); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
