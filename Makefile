@@ -175,7 +175,7 @@ else
 	$(RACE) $(if $(LONG),,-short) $(SLOWEST) ./...
 	cd e2e && $(RACE) ./console
 endif
-	$(RACE) -tags pebblegozstd,crashpoints ./node/internal/crashpoint
+	$(RACE) -tags pebblegozstd,crashpoints ./internal/crashpoint
 
 lint: lint-go lint-others ## Lint and type-check all Go, Python and TypeScript, tests included; SHORT=1 skips staticcheck, and the Go code that needs large libraries of its own.
 

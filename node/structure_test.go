@@ -36,7 +36,6 @@ var order = [][]string{
 	{"node/events", "node/l8", "node/store"},
 	{"node/client"},
 	{"node/adapter"},
-	{"node/internal/crashpoint"},
 	{"node/internal/transport"},
 	{"node/internal/limits"},
 	{"node/internal/apiwire", "node/internal/web"},

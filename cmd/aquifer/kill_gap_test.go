@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/aquifer-fleet/aquifer/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/client"
-	"github.com/aquifer-fleet/aquifer/node/internal/crashpoint"
 )
 
 // gap is a point between two steps of a job at which the process is killed.

@@ -2,7 +2,7 @@
 
 package main
 
-import "github.com/aquifer-fleet/aquifer/node/internal/crashpoint"
+import "github.com/aquifer-fleet/aquifer/internal/crashpoint"
 
 // armCrashPoint makes the process kill itself at the crash point that AQUIFER_CRASH_AT names.
 func armCrashPoint(spec string) error {

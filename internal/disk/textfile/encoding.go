@@ -83,6 +83,28 @@ func (v *validator) Transform(dst, src []byte, atEOF bool) (written, read int, e
 	return n, n, err
 }
 
+var errAlreadyUTF8 = errors.New("the file is UTF-8, which --encoding would garble; leave that flag out")
+
+// notUTF8 is a transform.Transformer that copies a file. It fails at the end if the file was UTF-8 and not only ASCII.
+type notUTF8 struct{ multibyte, invalid bool }
+
+func (u *notUTF8) Reset() { *u = notUTF8{} }
+
+func (u *notUTF8) Transform(dst, src []byte, atEOF bool) (written, read int, err error) {
+	if u.invalid {
+		return transform.Nop.Transform(dst, src, atEOF)
+	}
+	n, _, err := encoding.UTF8Validator.Transform(dst, src, atEOF)
+	u.multibyte = u.multibyte || utf8.RuneCount(dst[:n]) < n
+	if u.invalid = errors.Is(err, encoding.ErrInvalidUTF8); u.invalid {
+		return transform.Nop.Transform(dst, src, atEOF)
+	}
+	if err == nil && atEOF && u.multibyte {
+		err = errAlreadyUTF8
+	}
+	return n, n, err
+}
+
 // check returns an EncodingError unless text from Decode is valid UTF-8.
 func check(text []byte) error {
 	_, _, err := transform.Bytes(new(validator), text)

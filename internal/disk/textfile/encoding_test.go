@@ -62,3 +62,14 @@ func TestInvalidBytesAreReportedWithTheirLine(t *testing.T) {
 		}
 	}
 }
+
+func TestUTF8IsNotReadAsANamedCodePage(t *testing.T) {
+	for _, name := range []string{"windows-1252", "gbk"} {
+		if got, err := readAs(t, name, strings.Repeat("plain\n", 50_000)+"café\n"); !errors.Is(err, errAlreadyUTF8) {
+			t.Errorf("%s: got %d bytes, %v", name, len(got), err)
+		}
+		if got, err := readAs(t, name, "plain\n"); got != "plain\n" || err != nil {
+			t.Errorf("%s: got %q, %v", name, got, err)
+		}
+	}
+}

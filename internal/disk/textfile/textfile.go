@@ -34,7 +34,7 @@ func NewReader(file io.Reader) (*bufio.Reader, error) { return newReader(file, t
 func NewStrictReader(file io.Reader, e Encoding) (*bufio.Reader, error) {
 	var unmarked transform.Transformer = transform.Nop
 	if e.codePage != nil {
-		unmarked = e.codePage.NewDecoder()
+		unmarked = transform.Chain(new(notUTF8), e.codePage.NewDecoder())
 	}
 	text, err := newReader(file, unmarked)
 	if err != nil {

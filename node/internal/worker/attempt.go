@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/events"
-	"github.com/aquifer-fleet/aquifer/node/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"

@@ -6,11 +6,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/internal/disk/tempfile"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/events"
-	"github.com/aquifer-fleet/aquifer/node/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/retry"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"

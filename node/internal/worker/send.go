@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/internal/network/fence"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
-	"github.com/aquifer-fleet/aquifer/node/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"

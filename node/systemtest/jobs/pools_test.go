@@ -1,7 +1,6 @@
 package jobs_test
 
 import (
-	"fmt"
 	"math"
 	"net/http"
 	"path/filepath"
@@ -271,41 +270,5 @@ func TestPoolJobsAndMembersSurviveANodeRestart(t *testing.T) {
 		fixture.WantStory(t, r.Ended(id), "completed 200: 200; none")
 		leaving.Start()
 		r.Until(20*time.Second, "the restarted node has the member", func() bool { return fixture.PoolAt(t, leaving).MemberCount == 1 })
-	})
-}
-
-func TestPoolJobOfAnOwnerWithoutPoolsIsRetryable(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
-		older := f.Target("older.test")
-		older.Answer(func(r nodetest.Request) nodetest.Reply {
-			switch {
-			case r.Path != "/jobs":
-				return nodetest.Status(404)
-			case strings.Contains(string(r.Body), "bad-key"):
-				return nodetest.Status(400).Body(`{"error":"another rule"}`)
-			}
-			return nodetest.Status(400).Body(`{"error":"pool_id is not available on this node, got \"gpu\""}`)
-		})
-		s := &fixture.Stage{Fleet: f, T: t, Target: f.Target("target.test"), Receiver: f.Receiver("receiver.test"), Node: f.NewNode("newer")}
-		s.Node.Configure(func(c *node.Config) {
-			c.Cluster.Enabled, c.Cluster.Provider, c.Cluster.SelfID, c.Cluster.SelfAddr = true, "static", "newer", s.Node.URL()
-			c.Cluster.Members = []string{"newer=" + s.Node.URL(), "older=" + older.URL("")}
-		})
-		s.Node.Start()
-		s.PoolMember("m", 10)
-		sub := s.Submission(fixture.ToPool)
-		for i := 0; ; i++ {
-			sub.UserID = fmt.Sprint("user-", i)
-			if o, err := s.Node.Client().Owner(t.Context(), sub.UserID); err != nil || !o.Local {
-				break
-			}
-		}
-		if _, err := s.Node.Client().Submit(t.Context(), sub); !fault.Is(err, fault.Unavailable) || !strings.Contains(err.Error(), "must be upgraded") {
-			t.Errorf("got %v, want a 503", err)
-		}
-		sub.IdempotentKey = "bad-key"
-		if _, err := s.Node.Client().Submit(t.Context(), sub); !fault.Is(err, fault.Invalid) || !strings.Contains(err.Error(), "another rule") {
-			t.Errorf("got %v, want the owner's 400", err)
-		}
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/crashpoint"
+	"github.com/aquifer-fleet/aquifer/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/retry"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/job"

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/internal/disk/tempfile"
 	"github.com/aquifer-fleet/aquifer/internal/network/fence"
-	"github.com/aquifer-fleet/aquifer/node/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/l8/signing"

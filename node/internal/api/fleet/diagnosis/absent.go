@@ -105,7 +105,7 @@ func describeJobs(nodes []Absent, argument string) string {
 	case taken:
 		return "Other nodes have taken over its jobs. Start it again, or replace it."
 	}
-	return "It held no jobs. Start it again, or replace it."
+	return "Its last report showed no jobs, but it may have accepted some since. " + restart + " if you can."
 }
 
 func jobs(n int) string {

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/crashpoint"
+	"github.com/aquifer-fleet/aquifer/internal/crashpoint"
 )
 
 // A crash test at a point that the code never reaches could never fail.
 func TestEveryPointIsReached(t *testing.T) {
 	reached := map[string]int{}
-	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir("../../node", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}

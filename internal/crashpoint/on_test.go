@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/crashpoint"
+	"github.com/aquifer-fleet/aquifer/internal/crashpoint"
 )
 
 func TestArmRejectsInvalidSpecs(t *testing.T) {
