@@ -131,10 +131,10 @@ linters:
       - path: ^(internal/network/egress|node/client|node/nodetest|cmd|e2e|internal/testkit/harness)/
         linters: [forbidigo]
         text: "egress"
-      - path: ^(cmd|e2e)/
+      - path: ^(cmd|e2e|internal/testkit/(child|port))/
         linters: [forbidigo]
         text: "only a command"
-      - path: ^(cmd|e2e)/
+      - path: ^(cmd|e2e|internal/testkit/(child|port))/
         linters: [noctx]
 
 formatters:

@@ -120,6 +120,7 @@ func BottleneckOf(b pace.Bottleneck) *Bottleneck {
 	return v
 }
 
+// QuotaOf returns the view of a quota.
 func QuotaOf(q pace.QuotaView) Quota {
 	return Quota{Name: q.Unit, Source: q.Source, Limit: q.Limit, Remaining: q.Remaining, ResetAt: q.ResetAt.UnixMilli()}
 }
