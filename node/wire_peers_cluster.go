@@ -34,9 +34,9 @@ type clusterParts struct {
 	membership sync.WaitGroup // done once the node has left its cluster
 	keys       *keylookup.Service
 	duplicates *duplicates.Service
-	handoff    *membership.Handoff // nil without a peer secret
-	mover      *reach.Mover        // likewise
-	returns    *rebalance.Finished // likewise, and with a store that has no index
+	handoff    *membership.Handoff      // nil without a peer secret
+	mover      *reach.Mover             // likewise
+	returns    *rebalance.FinishedMover // likewise, and with a store that has no index
 }
 
 // members returns the members of the node's cluster, or nil without a cluster.

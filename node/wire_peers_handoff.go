@@ -43,7 +43,7 @@ func (w *peerWiring) addFinishedJobs(enabled func() bool) {
 	if !ok {
 		return
 	}
-	f := &rebalance.Finished{
+	f := &rebalance.FinishedMover{
 		Cluster: w.cluster, Store: w.storage.store, Local: local, Scheduler: w.jobs.scheduler, Enabled: enabled,
 		Send: w.handoff.SendFinished, Changed: func(context.Context, []job.ID) {}, Returned: w.keys.Rescan,
 		Logger: w.deps.Logger,

@@ -36,6 +36,9 @@ type Digest struct {
 	Route    uint32 // a hash of job.Request.Route
 }
 
+// KeptAsFailed reports whether the job has the retention of a failed one, as after a failed or rejected webhook.
+func (d Digest) KeptAsFailed() bool { return d.Status == job.Failed || d.Webhook.Owable() }
+
 // Hints are conditions that the caller of List checks itself. A store may use them to skip jobs. The zero value skips none.
 type Hints struct {
 	MinStatus, MaxStatus int    // bounds of job.State.LatestStatus; 0 for none

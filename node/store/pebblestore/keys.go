@@ -31,7 +31,7 @@ const (
 	kindPair         byte = 'V' // key of a store.Pair -> its value
 	kindDigest       byte = 'y' // id -> listing.Digest of an ended job
 	kindUnsuccessful byte = 'Y' // id -> the same, only if the job is unsuccessful
-	kindNone         byte = 'N' // no key has this kind
+	kindNone         byte = 'N' // no key has this kind, so List uses it where it needs an empty index
 	kindWebhook      byte = 'w' // id -> pending webhook delivery; absent until its first attempt
 	kindExpiry       byte = 'x' // expiry ms, id -> final state of the webhook delivery
 )

@@ -22,7 +22,7 @@ const (
 )
 
 // History keeps the jobs that are beyond their minimum retention within their room. It deletes the oldest completed
-// jobs first, and then the oldest failed ones. A job whose webhook has failed or was rejected counts as failed.
+// jobs first, and then the oldest failed ones.
 //
 // Calls of Trim must not overlap. A nil History is empty.
 type History struct {
@@ -70,13 +70,11 @@ func (t *tally) add(d store.Digest) {
 	if bytes.Compare(d.ID[:], t.last[:]) > 0 {
 		t.last = d.ID
 	}
-	if t.jobs++; !isFailed(d) {
+	if t.jobs++; !d.KeptAsFailed() {
 		t.completed++
 	}
 	t.bytes += d.Bytes
 }
-
-func isFailed(d store.Digest) bool { return d.Status == job.Failed || d.Webhook.Owable() }
 
 // Trim deletes jobs until the history takes at most half of the store's limit, and has given up the bytes that the store
 // lacks. It reports whether it has freed disk space.
@@ -88,7 +86,7 @@ func (h *History) Trim(ctx context.Context, limit, lacking int64) (freed bool, _
 	var all tally
 	completed := make(map[bool]int) // by isOwn
 	err := h.each(ctx, func(d store.Digest) bool {
-		if all.add(d); !isFailed(d) {
+		if all.add(d); !d.KeptAsFailed() {
 			completed[h.isOwn(d)]++
 		}
 		return true
@@ -115,7 +113,7 @@ func (h *History) Trim(ctx context.Context, limit, lacking int64) (freed bool, _
 	defer func() { publish(gone) }() // until the compaction has ended, the deleted jobs take their space
 	if excess > 0 || max(completed[true], completed[false]) > h.MaxCompleted {
 		err = h.delete(ctx, &gone, func(d store.Digest) bool {
-			if isFailed(d) {
+			if d.KeptAsFailed() {
 				return false
 			}
 			completed[h.isOwn(d)]--

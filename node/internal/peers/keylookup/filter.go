@@ -3,26 +3,17 @@ package keylookup
 import (
 	"bytes"
 	"compress/flate"
-	"crypto/sha256"
 	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"io"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// tenant is the hash of a user ID, or of an idempotency key with shared scope. All nodes compute the same value.
+// tenant is a job.Key.Tenant, which the stores keep in their digests, or the hash of an order key.
 type tenant uint64
 
-func tenantOf(key job.Key) tenant {
-	name := key.UserID
-	if key.Scope == job.ScopeShared {
-		name = key.WireHash()
-	}
-	sum := sha256.Sum256([]byte(name))
-	return tenant(binary.BigEndian.Uint64(sum[:]))
-}
+func tenantOf(key job.Key) tenant { return tenant(key.Tenant()) }
 
 // A filter of this size has 0.1% false positives with 100,000 tenants, and 8% with 400,000. Both constants are part of the protocol.
 const (

@@ -80,7 +80,7 @@ func rankOf(d store.Digest, now int64) int {
 		return rankKey
 	case d.MinExpiry > now:
 		return rankRecent
-	case d.Status == job.Failed || d.Webhook.Owable():
+	case d.KeptAsFailed():
 		return rankFailedHistory
 	}
 	return rankHistory

@@ -27,16 +27,16 @@ const (
 	batchJobs    = 512
 )
 
-// LocalStore is a store without replication that has the optional interfaces which Finished needs.
+// LocalStore is a store without replication that has the optional interfaces which FinishedMover needs.
 type LocalStore interface {
 	store.Indexer
 	store.KeyValues
 	handoff.Importer
 }
 
-// Finished keeps each finished job on one node, the owner of its tenant. It is safe for concurrent use. Its exported
+// FinishedMover keeps each finished job on one node, the owner of its tenant. It is safe for concurrent use. Its exported
 // fields are set before Run.
-type Finished struct {
+type FinishedMover struct {
 	Cluster   *membership.Cluster
 	Store     store.Store
 	Local     LocalStore
@@ -62,7 +62,7 @@ type Finished struct {
 }
 
 // Routes returns the routes for peers.
-func (f *Finished) Routes() []mux.Route {
+func (f *FinishedMover) Routes() []mux.Route {
 	return []mux.Route{
 		{Pattern: "POST " + confirmPath, Access: mux.Peer, Handler: http.HandlerFunc(f.serveConfirm)},
 		{Pattern: "POST " + tombstonesPath, Access: mux.Peer, Handler: http.HandlerFunc(f.serveTombstones)},
@@ -71,7 +71,7 @@ func (f *Finished) Routes() []mux.Route {
 
 // Run returns finished jobs and spreads tombstones until ctx ends. A scan follows a change of the members at once,
 // because a member that has returned may have stale originals.
-func (f *Finished) Run(ctx context.Context) error {
+func (f *FinishedMover) Run(ctx context.Context) error {
 	var spreading sync.WaitGroup
 	defer spreading.Wait()
 	f.copiedAt.Store(time.Now().UnixMilli())
@@ -109,7 +109,7 @@ func (f *Finished) Run(ctx context.Context) error {
 
 // scan returns the finished jobs of the given peers, and counts those that have left and those that have not. reading
 // is the time spent on the store, without the waits for peers.
-func (f *Finished) scan(ctx context.Context, peers []string) (moved, stayed int, reading time.Duration) {
+func (f *FinishedMover) scan(ctx context.Context, peers []string) (moved, stayed int, reading time.Duration) {
 	began := time.Now()
 	foreign, err := f.findForeign(ctx, peers)
 	reading = time.Since(began)
@@ -120,7 +120,7 @@ func (f *Finished) scan(ctx context.Context, peers []string) (moved, stayed int,
 		// Failed jobs and undelivered webhooks expire last. They go first, because they are the ones that change.
 		jobs := foreign[owner]
 		slices.SortStableFunc(jobs, func(a, b foreignJob) int { return cmp.Compare(b.expiresAt, a.expiresAt) })
-		t := transfer{Finished: f, owner: owner}
+		t := transfer{FinishedMover: f, owner: owner}
 		for batch := range slices.Chunk(jobs, batchJobs) {
 			if !f.Enabled() || t.move(ctx, batch) != nil {
 				break
@@ -141,7 +141,7 @@ type foreignJob struct {
 // findForeign returns the ended jobs of each peer. It reads one job of each tenant and route. A call without an
 // idempotency key belongs to the node that has accepted it, because no other node looks for it. The jobs of batches
 // stay, because a driver that missed a moving line would submit it again.
-func (f *Finished) findForeign(ctx context.Context, peers []string) (map[string][]foreignJob, error) {
+func (f *FinishedMover) findForeign(ctx context.Context, peers []string) (map[string][]foreignJob, error) {
 	type group struct {
 		tenant uint64
 		route  uint32
@@ -178,7 +178,7 @@ func (f *Finished) findForeign(ctx context.Context, peers []string) (map[string]
 
 // transfer is the part of a scan that concerns one owner.
 type transfer struct {
-	*Finished
+	*FinishedMover
 	owner   string
 	moved   int
 	reading time.Duration
@@ -213,7 +213,7 @@ func (t *transfer) move(ctx context.Context, batch []foreignJob) error {
 }
 
 // copies iterates over the jobs that are still finished.
-func (f *Finished) copies(ctx context.Context, versions []version) iter.Seq2[store.Handed, error] {
+func (f *FinishedMover) copies(ctx context.Context, versions []version) iter.Seq2[store.Handed, error] {
 	return func(yield func(store.Handed, error) bool) {
 		for _, v := range versions {
 			if h, ok := f.read(ctx, v.ID); ok && !yield(h, nil) {
@@ -249,7 +249,7 @@ func (t *transfer) forget(ctx context.Context, confirmed []version) error {
 
 // keep cancels the deletion of a job, because a peer is about to rely on this node's copy. Two nodes that each take the
 // other for the owner would otherwise both delete it.
-func (f *Finished) keep(id job.ID) {
+func (f *FinishedMover) keep(id job.ID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.leaving, id)

@@ -22,7 +22,7 @@
 // If a node fails in the middle of a move, two nodes run one user's jobs until the rest has moved. Jobs with an order
 // key keep their order even then.
 //
-// Finished jobs return too, and without those waits; see Finished.
+// Finished jobs return too, and without those waits; see FinishedMover.
 package rebalance
 
 import (

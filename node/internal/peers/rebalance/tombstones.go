@@ -30,7 +30,7 @@ const (
 
 // Delete implements store.Deleter for clients. It leaves a tombstone for each job that is old enough to have a copy on
 // the disk of an absent member.
-func (f *Finished) Delete(ctx context.Context, ids []job.ID) error {
+func (f *FinishedMover) Delete(ctx context.Context, ids []job.ID) error {
 	var tombstones []store.Pair
 	for _, id := range ids {
 		if id.Time().Add(-maxSkew).UnixMilli() > f.copiedAt.Load() {
@@ -44,11 +44,11 @@ func (f *Finished) Delete(ctx context.Context, ids []job.ID) error {
 	f.mu.Lock()
 	f.unsent = append(f.unsent, tombstones...)
 	f.mu.Unlock()
-	return f.bury(ctx, tombstones, ids)
+	return f.record(ctx, tombstones, ids)
 }
 
-// bury stores tombstones and deletes jobs. A full disk does not prevent the deletion, which frees space.
-func (f *Finished) bury(ctx context.Context, tombstones []store.Pair, ids []job.ID) (err error) {
+// record stores tombstones and deletes jobs. A full disk does not prevent the deletion, which frees space.
+func (f *FinishedMover) record(ctx context.Context, tombstones []store.Pair, ids []job.ID) (err error) {
 	if len(tombstones) > 0 {
 		err = f.Local.WritePairs(ctx, tombstones)
 	}
@@ -59,14 +59,14 @@ func (f *Finished) bury(ctx context.Context, tombstones []store.Pair, ids []job.
 }
 
 // Deleted reports whether a job has a tombstone.
-func (f *Finished) Deleted(ctx context.Context, id job.ID) bool {
+func (f *FinishedMover) Deleted(ctx context.Context, id job.ID) bool {
 	key := tombstonePrefix + id.String()
 	found, _ := f.Local.ReadPairs(ctx, []byte(key), []byte(key+"\x00"), 1) // after an error, the job stays
 	return len(found) > 0
 }
 
 // spreadTombstones sends new tombstones to the peers, and all of them to a peer that may have missed some.
-func (f *Finished) spreadTombstones(ctx context.Context) {
+func (f *FinishedMover) spreadTombstones(ctx context.Context) {
 	var upToDate []string
 	for range ctxtime.Rounds(ctx, tick) {
 		f.mu.Lock()
@@ -82,7 +82,7 @@ func (f *Finished) spreadTombstones(ctx context.Context) {
 	}
 }
 
-func (f *Finished) sendTombstones(ctx context.Context, peer string, tombstones []store.Pair) error {
+func (f *FinishedMover) sendTombstones(ctx context.Context, peer string, tombstones []store.Pair) error {
 	for page := range slices.Chunk(tombstones, batchJobs) {
 		if _, err := f.post(ctx, peer, tombstonesPath, page); err != nil {
 			return err
@@ -92,7 +92,7 @@ func (f *Finished) sendTombstones(ctx context.Context, peer string, tombstones [
 }
 
 // sendAllTombstones also removes those whose jobs have expired everywhere.
-func (f *Finished) sendAllTombstones(ctx context.Context, peer string) error {
+func (f *FinishedMover) sendAllTombstones(ctx context.Context, peer string) error {
 	for from := []byte(tombstonePrefix); ; {
 		page, err := f.Local.ReadPairs(ctx, from, []byte(tombstonesEnd), batchJobs)
 		if err != nil || len(page) == 0 {
@@ -108,14 +108,14 @@ func (f *Finished) sendAllTombstones(ctx context.Context, peer string) error {
 			}
 			return isOver
 		})
-		if err := errors.Join(f.bury(ctx, expired, nil), f.sendTombstones(ctx, peer, page)); err != nil {
+		if err := errors.Join(f.record(ctx, expired, nil), f.sendTombstones(ctx, peer, page)); err != nil {
 			return err
 		}
 	}
 }
 
 // serveTombstones serves tombstonesPath. The node stores the tombstones too, because a third node may send it the jobs.
-func (f *Finished) serveTombstones(w http.ResponseWriter, r *http.Request) {
+func (f *FinishedMover) serveTombstones(w http.ResponseWriter, r *http.Request) {
 	var tombstones []store.Pair
 	err := cbor.NewDecoder(r.Body).Decode(&tombstones)
 	var ids []job.ID
@@ -133,7 +133,7 @@ func (f *Finished) serveTombstones(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer f.Changed(r.Context(), ids)
-	if err := f.bury(r.Context(), tombstones, ids); err != nil {
+	if err := f.record(r.Context(), tombstones, ids); err != nil {
 		httpjson.Error(w, http.StatusServiceUnavailable, err.Error())
 	}
 }

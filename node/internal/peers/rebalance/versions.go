@@ -71,7 +71,7 @@ func merge(here, in store.Handed) store.Handed {
 }
 
 // read returns a job with its whole result, or false unless it is here, finished and readable.
-func (f *Finished) read(ctx context.Context, id job.ID) (store.Handed, bool) {
+func (f *FinishedMover) read(ctx context.Context, id job.ID) (store.Handed, bool) {
 	s, err := f.Store.Get(ctx, id)
 	h := store.Handed{Job: s.Job, State: s.State, Webhook: s.Webhook}
 	if r := s.State.Result; err == nil && r != nil && r.Truncated {
@@ -82,7 +82,7 @@ func (f *Finished) read(ctx context.Context, id job.ID) (store.Handed, bool) {
 	return h, err == nil && h.Finished()
 }
 
-func (f *Finished) versionHere(ctx context.Context, id job.ID) (version, bool) {
+func (f *FinishedMover) versionHere(ctx context.Context, id job.ID) (version, bool) {
 	if h, ok := f.read(ctx, id); ok {
 		return versionOf(h), true
 	}
@@ -109,7 +109,7 @@ func (t *transfer) confirm(ctx context.Context, versions []version) (confirmed, 
 	return confirmed, lacking, nil
 }
 
-func (f *Finished) post(ctx context.Context, member, path string, list any) ([]byte, error) {
+func (f *FinishedMover) post(ctx context.Context, member, path string, list any) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, maxAsking)
 	defer cancel()
 	body, _ := cbor.Marshal(list) // versions and tombstones can be encoded
@@ -117,7 +117,7 @@ func (f *Finished) post(ctx context.Context, member, path string, list any) ([]b
 }
 
 // serveConfirm serves confirmPath. It returns for each version whether the sender may delete its copy.
-func (f *Finished) serveConfirm(w http.ResponseWriter, r *http.Request) {
+func (f *FinishedMover) serveConfirm(w http.ResponseWriter, r *http.Request) {
 	var versions []version
 	if err := cbor.NewDecoder(r.Body).Decode(&versions); err != nil {
 		httpjson.Error(w, http.StatusBadRequest, "the list of jobs cannot be read: "+err.Error())
@@ -138,7 +138,7 @@ func (f *Finished) serveConfirm(w http.ResponseWriter, r *http.Request) {
 
 // Import implements handoff.Importer for the jobs of peers. It skips those that a client has deleted, and replaces a
 // local copy that lacks a change. The sender still has the job, so the replacement need not be atomic.
-func (f *Finished) Import(ctx context.Context, copies []store.Handed) (int, error) {
+func (f *FinishedMover) Import(ctx context.Context, copies []store.Handed) (int, error) {
 	f.copiedAt.Store(time.Now().UnixMilli())
 	defer f.arrived.Store(true)
 	copies = slices.DeleteFunc(slices.Clone(copies), func(h store.Handed) bool { return f.Deleted(ctx, h.Job.ID) })
