@@ -17,6 +17,7 @@ func TestJavaScriptClient(t *testing.T) {
 	tests := []string{
 		"../js/aquifer.test.mjs", "../js/resuming-websocket.test.mjs", "../js/heartbeats.test.mjs", "../js/replay.test.mjs",
 		"../js/replay-fetch.test.mjs", "../js/event-source.test.mjs", "../js/production-site.test.mjs",
+		"../js/history.test.mjs",
 	}
 	for _, name := range append([]string{"../js/fake-site.mjs", "../js/fake-network.mjs"}, tests...) {
 		if _, err := os.Stat(name); err != nil { // also ties the cached result to the file

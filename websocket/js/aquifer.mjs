@@ -45,6 +45,8 @@ const UNLOAD_EVENTS = ["beforeunload", "pagehide"];
 const SLEEP_MS = 45_000;
 const MIN_ATTEMPTS = 5;
 const ABNORMAL_CLOSURE = { code: 1006, reason: "", wasClean: false };
+// The node's close code after a site's backend connection has ended.
+const CONNECTION_LOST = 4502;
 const NEEDS_REPLAY = "its route needs replay: true, or aquifer proxy --replay";
 // The private option with which ResumingWebSocket adapts a Session to a site's port.
 const AT_SITE = Symbol("at a site");
@@ -156,6 +158,9 @@ class NoNodeError extends NoSessionError {
   }
 }
 
+/** A loss marker has ended the backend connection of a ResumingWebSocket. */
+class LossError extends Error {}
+
 /** A handshake got an HTTP response other than 101. Only the `ws` package reveals this. */
 export class HandshakeError extends Error {
   name = "HandshakeError";
@@ -205,6 +210,9 @@ export function rawMessage(payload) {
  * @property {string | URL} url The node, as a ws, wss, http or https URL. An empty path means /websocket.
  * @property {string} sessionId Names the transcript. Anyone who knows it can replay the session.
  * @property {string} [after] The cursor to resume from. By default everything that the transcript holds is replayed.
+ * @property {number} [last] Replays only this many of the newest messages.
+ * @property {string} [from] Like after, but if the transcript no longer has that cursor, it replays what it holds.
+ * @property {boolean} [inbox] The session has no backend. It only receives what servers and jobs append.
  * @property {string} [token] Authenticates the client to the node. In Node.js, the default is the variable AQUIFER_TOKEN.
  * @property {boolean} [allowUnrecorded] Continues without recording while the node's store is unavailable, if the node allows it.
  * @property {string[]} [subprotocols] Offered to a raw backend. The status connected names its choice.
@@ -224,12 +232,13 @@ export function rawMessage(payload) {
  * A message from the node. Its type determines which fields it has.
  *
  * @typedef {object} Message
- * @property {"ack" | "event" | "loss" | "command_recorded" | "command_relayed" | "status" | "error"} type
+ * @property {"ack" | "event" | "loss" | "command" | "command_recorded" | "command_relayed" | "status" | "error"} type
  * @property {string} [message_id]
  * @property {string} [stream_id] The position in the transcript.
  * @property {unknown} [payload]
  * @property {string} [caused_by] The ID of the command that an event responds to.
- * @property {number} [generation] The number of the backend connection.
+ * @property {number} [generation] The number of the backend connection. An appended event has none.
+ * @property {number} [earlier] In the status replaying, the number of retained records before the replay.
  * @property {string} [state]
  * @property {string} [reason]
  * @property {string} [error]
@@ -268,7 +277,7 @@ export function rawMessage(payload) {
  * @property {string} failure Why the node gave up on the backend.
  * @property {number} silentSince
  * @property {number} wokeAt The time of the last wake event.
- * @property {boolean} [heartbeats] Whether the node sends them, which its first message shows.
+ * @property {boolean} [heartbeats] One has arrived. It is false while only a front door's messages have.
  * @property {string} parts The start of a long message.
  */
 
@@ -321,12 +330,13 @@ export class Session {
     if (this.#atSite) this.#atSite.retryNow = () => this.#onWake({ type: "online" });
     checkId("sessionId", options.sessionId);
     this.#cursor = options.after ?? START;
-    if (!/^\d+-\d+$/.test(this.#cursor)) throw new TypeError(`after must be <integer>-<integer>, got ${this.#cursor}`);
+    checkStart(options);
     this.#url = endpoint(options.url);
     this.#url.searchParams.set("session_id", options.sessionId);
     this.#url.searchParams.set("on_gap", "message"); // a browser cannot read status 409
     this.#url.searchParams.set("heartbeat", "true"); // nor see pings
     this.#url.searchParams.set("parts", "true"); // nor see the progress of a long message
+    if (options.inbox) this.#url.searchParams.set("backend", "none");
     if (options.allowUnrecorded) this.#url.searchParams.set("on_store_failure", "relay");
     const { process } = /** @type {{ process?: { env?: Record<string, string | undefined> } }} */ (globalThis);
     const token = options.token ?? process?.env?.AQUIFER_TOKEN?.trim();
@@ -391,7 +401,7 @@ export class Session {
     return id;
   }
 
-  /** Accepts a replay gap: the next run replays everything that the transcript still holds. Call it between two runs. */
+  /** Accepts a replay gap: the next run replays what the transcript still holds, within last or from. Call it between runs. */
   rewind() {
     this.#cursor = START;
   }
@@ -467,8 +477,8 @@ export class Session {
     };
     this.#connection = connection;
     guard(() => {
-      this.#url.searchParams.set("after", this.#cursor);
-      const socket = this.#createSocket(this.#url.href, this.#protocol);
+      const start = startParameter(this.#cursor, this.#options) ?? `after=${START}`;
+      const socket = this.#createSocket(`${this.#url.href}&${start}`, this.#protocol);
       connection.socket = socket;
       socket.onopen = guard(() => this.#opened(connection));
       socket.onmessage = guard((/** @type {MessageEvent<string>} */ event) => this.#receiveText(connection, String(event.data)));
@@ -490,7 +500,7 @@ export class Session {
     const { run, unrecorded } = connection;
     connection.ready = true;
     for (const [id, command] of this.#pending) {
-      if (command.relayed || (unrecorded && command.firstSentOn !== connection)) {
+      if (command.relayed || (unrecorded && (command.firstSentOn ?? connection) !== connection)) {
         this.#enqueue(() => {
           if (this.#run === run && this.#pending.delete(id)) this.#deliver(run, { type: "error", reason: "maybe_executed", message_id: id });
         });
@@ -536,16 +546,14 @@ export class Session {
 
   /**
    * Holds the commands while a front door keeps the socket waiting, and resends them when a node responds. A node
-   * starts with a heartbeat, or if it is older, with the status replaying or unrecorded. Any other first status comes
-   * from a front door, which may discard what it receives.
+   * starts with a heartbeat. An earlier status comes from a front door, which may discard what it receives.
    *
    * @param {Connection} connection
-   * @param {{ type: string, state?: string }} message
+   * @param {{ type: string }} message
    */
-  #trackWaitingRoom(connection, { type, state }) {
-    const fromNode = type === "heartbeat" || state === "replaying" || state === "unrecorded";
-    if (fromNode && !connection.ready) this.#sendPending(connection);
-    if (!fromNode && type === "status" && connection.heartbeats === undefined) connection.ready = false;
+  #trackWaitingRoom(connection, { type }) {
+    if (type === "heartbeat" && !connection.ready) this.#sendPending(connection);
+    if (type === "status" && connection.heartbeats === undefined) connection.ready = false;
   }
 
   /**
@@ -598,6 +606,9 @@ export class Session {
       case "command_recorded":
         connection.healthy = true;
         return this.#pending.delete(message.message_id ?? "");
+      case "status replaying":
+        if (this.#cursor === START) this.#cursor = message.stream_id ?? START; // where last or from begins
+        break;
       case "status replay_complete":
         // With the epoch in the cursor, a later loss shows as a gap even if no event has arrived yet.
         if (message.epoch && !this.#cursor.startsWith(`${message.epoch}-`)) this.#cursor = `${message.epoch}-0`;
@@ -665,7 +676,7 @@ export class Session {
   }
 
   /**
-   * Sets the timer that ends a silent connection. With an older node, an unconfirmed command is the only sign of a dead one.
+   * Sets the timer that ends a silent connection. A front door's waiting room has no heartbeats, and may be silent.
    *
    * @param {Connection} connection
    */
@@ -770,6 +781,9 @@ export class Session {
  * @typedef {object} ResumingOptions
  * @property {string} [session] Names the session, so that a reloaded page or another tab gets its history. A name needs a login.
  * @property {boolean} [sent] Also dispatches what the user has sent through other sockets of the session, as events of type "sent".
+ * @property {number} [last] Opens with only this many of the history's newest messages. The method earlier gets more.
+ * @property {string} [from] Opens with only what follows this cursor of an event, or with all if that cursor is gone.
+ * @property {boolean} [reconnect] Stays open when the backend connection ends, and continues on a new one.
  * @property {string} [token] Authenticates the client to the node.
  * @property {string | Iterable<string>} [protocols] Replaces the second argument, as with the standard class in Node.js.
  * @property {Options["WebSocket"]} [WebSocket] The constructor to use instead of the global one.
@@ -777,7 +791,26 @@ export class Session {
  */
 
 /** @typedef {{ readonly code: number, readonly reason: string, readonly wasClean: boolean }} Closure */
-/** @typedef {{ open: Event, message: MessageEvent, sent: MessageEvent, error: Event, close: Event & Closure }} SocketEvents */
+/**
+ * lastEventId is "append:" or "job:" and an ID, or "" for a backend's message. cursor is a value for the option from.
+ *
+ * @typedef {MessageEvent & { readonly cursor: string }} SessionEvent
+ */
+/**
+ * @typedef {{
+ *   open: Event, reconnect: Event, message: SessionEvent, sent: SessionEvent, error: Event, close: Event & Closure,
+ * }} SocketEvents
+ */
+
+/**
+ * What a page lacks of its session's history.
+ *
+ * @typedef {object} SessionHistory
+ * @property {boolean} earlier The node has earlier messages, which the method earlier gets.
+ * @property {boolean} trimmed The oldest messages were dropped to make room.
+ * @property {boolean} unavailable The node cannot reach the history now. Nothing is recorded, and no append arrives.
+ * @property {boolean} lost Messages may be missing: a transcript was lost or deleted, or no longer had the cursor.
+ */
 
 /**
  * The parameter of a method is compared loosely, so this type fits the declarations of both browsers and Node.js.
@@ -872,7 +905,13 @@ export class ResumingWebSocket extends SocketBase {
   /** @type {"blob" | "arraybuffer"} */
   #binaryType = REACT_NATIVE ? "arraybuffer" : "blob"; // its Blob cannot be built from bytes
   /** @type {Message[] | null} */
-  #history = []; // waits for the first status connected, and is null after it
+  #backlog = []; // waits for a backend connection's first status connected, and is null after it
+  #history;
+  #reconnects; // the option reconnect
+  #connectedAt = 0; // when the current backend connection began; 0 before the first
+  #shortConnections = 0; // in a row
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #reopenTimer;
   #idPrefix = `${randomId()}-`; // marks this socket's own commands
   #sendCount = 0;
   /** @type {Map<string | undefined, number>} */
@@ -905,24 +944,31 @@ export class ResumingWebSocket extends SocketBase {
     this.#url = siteUrl(url);
     if (session !== undefined) checkId("session", session);
     this.#named = session !== undefined;
+    checkNamedOptions(all);
+    this.#reconnects = all.reconnect === true;
     this.#hasFallback = this.#site.expendable = HAS_FALLBACK in all;
     this.#unsent = /** @type {{ [UNSENT]?: unknown[] }} */ (all)[UNSENT];
     this.#probe = all.createSocket ? null : new RefusalProbe(this.#url); // it would lack the caller's headers
     const sessionId = session ?? randomUuid();
-    const parameters = [`session_id=${encodeURIComponent(sessionId)}`, "on_loss=close", "on_gap=message", "on_store_failure=relay"];
+    const parameters = [`session_id=${encodeURIComponent(sessionId)}`, "on_gap=message"];
     parameters.push("heartbeat=true", "parts=true", session ? "named=true" : "confirm=true", ...(sent ? ["commands=true"] : []));
     if (session && /^[0-9a-f-]{36}$/i.test(session)) parameters.push(`client_key=${browserKey()}`);
-    const address = withParameters(this.#url, parameters);
     const create = socketFactory(all, NativeWebSocket ?? globalThis.WebSocket);
+    const shared = { ...SITE_OPTIONS, url: this.#url, sessionId, token, subprotocols };
+    this.#history = new HistoryTracker(all, (page) => {
+      const address = withParameters(this.#url, [...parameters, ...page]);
+      return { ...shared, createSocket: (_, protocol) => create(address, protocol) };
+    });
     /** @type {Options["createSocket"]} */
     const createSocket = (_, protocol) => {
-      const { cursor } = this.#session;
-      this.#socket = create(cursor === START ? address : `${address}&aqueduct_after=${cursor}`, protocol);
+      const start = startParameter(this.#session.cursor, this.#history.start);
+      const live = [...parameters, "on_loss=close", "on_store_failure=relay", ...(start ? [start] : [])];
+      this.#socket = create(withParameters(this.#url, live), protocol);
       return this.#socket;
     };
     const onRetry = (/** @type {Error} */ cause) => this.#disconnected(cause);
-    const atSite = { ...SITE_OPTIONS, [AT_SITE]: this.#site };
-    this.#session = new Session({ ...atSite, url: this.#url, sessionId, token, subprotocols, createSocket, onRetry });
+    const atSite = { [AT_SITE]: this.#site };
+    this.#session = new Session({ ...shared, ...atSite, createSocket, onRetry });
     if (!session) for (const type of UNLOAD_EVENTS) globalThis.addEventListener?.(type, this.#onUnload);
     this.#startAfterPredecessor();
   }
@@ -932,16 +978,17 @@ export class ResumingWebSocket extends SocketBase {
   #startAfterPredecessor() {
     const { host, pathname } = this.#url;
     const predecessor = [...ResumingWebSocket.#closedOffline].find((old) => old.#url.host === host && old.#url.pathname === pathname);
-    const run = () => {
-      if (!this.#ended) this.#session.run((message) => this.#receive(message)).catch((error) => this.#fail(error));
-    };
-    if (!predecessor) return run();
+    if (!predecessor) return this.#run();
     new Promise((resolve) => {
       predecessor.#successors.push(() => resolve(undefined));
       setTimeout(resolve, SUCCESSOR_MS.limit);
-    }).then(run);
+    }).then(this.#run);
     if (!predecessor.#online) predecessor.#site.retryNow?.();
   }
+
+  #run = () => {
+    if (!this.#ended) this.#session.run((message) => this.#receive(message)).catch((error) => this.#fail(error));
+  };
 
   get url() { return this.#url.href; }
   /** It stays OPEN during a reconnect. */
@@ -952,6 +999,29 @@ export class ResumingWebSocket extends SocketBase {
   get bufferedAmount() { return this.#bufferedAmount; }
   get binaryType() { return this.#binaryType; }
   set binaryType(type) { if (type === "blob" || type === "arraybuffer") this.#binaryType = type; }
+  /** Read it after the events open and reconnect, and after earlier. */
+  get history() { return this.#history.state; }
+
+  /**
+   * With the option reconnect, a new backend connection has replaced the old one. It has none of the old one's state.
+   *
+   * @type {Listener<"reconnect"> | null}
+   */
+  get onreconnect() { return eventHandler(this, "reconnect"); }
+  set onreconnect(handler) { setEventHandler(this, "reconnect", handler); }
+
+  /**
+   * Returns the messages before those that the page has, oldest first, without dispatching them. It returns fewer than
+   * count only at the start of the history. After a failure, call it again.
+   *
+   * @param {number} count
+   * @returns {Promise<SessionEvent[]>}
+   */
+  async earlier(count) {
+    checkCount("count", count);
+    if (this.#readyState === this.CONNECTING) throw new DOMException("earlier needs an open socket", "InvalidStateError");
+    return (await this.#history.earlier(count)).map((message) => this.#event(contentOf(message), message));
+  }
 
   /**
    * Sends a message, also during a reconnect. The backend gets each message once, in order.
@@ -1033,21 +1103,21 @@ export class ResumingWebSocket extends SocketBase {
    */
   #receive(message) {
     const { type, message_id: id } = message;
-    if (type === "error") {
-      this.#receiveError(message);
-    } else if (type === "loss") {
-      if (!this.#history) throw closeOrLoss(message); // an earlier marker belongs to an earlier connection
-    } else if (type === "status") {
-      if (message.state === "connected") this.#connected(message.subprotocol);
-    } else if (type === "command_recorded" || type === "command_relayed") {
+    const abandoned = this.#reconnects && message.reason === "maybe_executed"; // the event reconnect reports that
+    if (type === "command_recorded" || type === "command_relayed" || abandoned) {
       this.#bufferedAmount -= this.#unconfirmed.get(id) ?? 0;
       this.#unconfirmed.delete(id);
       this.#continueClosing();
-    } else if (this.#history) {
-      this.#history.push(message);
+    } else if (type === "error") {
+      this.#receiveError(message);
+    } else if (message.state === "connected") {
+      this.#connected(message.subprotocol);
+    } else if (this.#backlog) {
+      this.#backlog.push(message); // its markers belong to earlier connections
     } else {
-      this.#outage = null;
+      if (type !== "status") this.#outage = null;
       this.#queueMessage(message);
+      if (type === "loss") throw closeOrLoss(message);
     }
   }
 
@@ -1058,8 +1128,8 @@ export class ResumingWebSocket extends SocketBase {
       throw closeOrLoss(message);
     }
     const error = new Error(`${reason} with status ${code}${message.error ? `: ${message.error}` : ""}`);
-    if (this.#hasFallback && this.#history && reason === "handshake_rejected") throw new NoSessionError(error.message);
-    if (!isTemporary(code) || (reason === "backend_refused" && this.#history)) throw error;
+    if (this.#hasFallback && this.#backlog && reason === "handshake_rejected") throw new NoSessionError(error.message);
+    if (!isTemporary(code) || (reason === "backend_refused" && this.#backlog && !this.#persists)) throw error;
     this.#rejection = error;
   }
 
@@ -1069,49 +1139,64 @@ export class ResumingWebSocket extends SocketBase {
     this.#probe?.reset();
     this.#unsent?.splice(0);
     // Until this message, the node ends the backend's connection with the socket, because the page may have aborted its handshake.
-    if (this.#history && !this.#named) this.#socket?.send('{"type":"opened","message_id":"opened"}');
+    if (this.#backlog && !this.#named) this.#socket?.send('{"type":"opened","message_id":"opened"}');
     if (this.#mayUnload) this.#onUnload({ type: "beforeunload" });
-    if (this.#history) this.#queueOpen(this.#history, protocol);
-    else queueTask(() => this.#online && this.#standIn?.reconnected()); // behind the replay
+    const returns = this.#connectedAt > 0;
+    if (this.#backlog) this.#queueOpen(this.#backlog, protocol);
+    if (returns) queueTask(() => this.#online && this.#standIn?.reconnected()); // behind the replay
     this.#continueClosing();
   }
 
   /**
-   * @param {Message[]} history
+   * @param {Message[]} backlog
    * @param {string} protocol
    */
-  #queueOpen(history, protocol) {
-    this.#history = null;
-    this.#standIn = new StandIn(`${this.#url.search} ${protocol}`, (content) => this.#dispatchMessage("message", content));
+  #queueOpen(backlog, protocol) {
+    this.#backlog = null;
+    this.#connectedAt = Date.now();
+    this.#standIn ??= new StandIn(`${this.#url.search} ${protocol}`, (content) => this.#dispatchMessage(content));
     queueTask(() => {
-      if (this.#readyState !== this.CONNECTING) return;
+      if (this.#readyState >= this.CLOSING) return;
+      const type = this.#readyState === this.OPEN ? "reconnect" : "open";
       this.#readyState = this.OPEN;
       this.#protocol = protocol;
-      this.dispatchEvent(new Event("open"));
+      this.dispatchEvent(new Event(type));
     });
-    for (const message of history) this.#queueMessage(message);
+    this.#history.begin(backlog.find(({ state }) => state === "replaying"));
+    for (const message of backlog) this.#queueMessage(message);
   }
 
-  /** @param {Message} message An event or a command, with its payload as JSON text. */
-  #queueMessage({ type, message_id, payload }) {
-    if (type !== "event" && message_id?.startsWith(this.#idPrefix)) return;
-    const text = /** @type {string} */ (payload);
-    const content = /^\s*\{\s*"\$(text|binary)"/.test(text) ? rawMessage(JSON.parse(text)) : text;
+  /** @param {Message} message A status or an entry, with its payload as JSON text. */
+  #queueMessage(message) {
+    if (!this.#history.advance(message)) return;
+    if (message.type === "command" && message.message_id?.startsWith(this.#idPrefix)) return;
+    const content = contentOf(message);
+    const delivered = { ...message, stream_id: this.#history.cursor };
+    const fromBackend = message.type === "event" && !isAppended(message);
     queueTask(() => {
-      if (type !== "event") this.#dispatchMessage("sent", content);
-      else if (!this.#standIn?.absorbsReceived(content)) this.#dispatchMessage("message", content);
+      if (!(fromBackend && this.#standIn?.absorbsReceived(content))) this.#dispatchMessage(content, delivered);
     });
   }
 
   /**
-   * @param {"message" | "sent"} type
    * @param {string | Uint8Array} content
+   * @param {Message} [message] A substitute for a heartbeat has none.
    */
-  #dispatchMessage(type, content) {
-    if (this.#readyState !== this.OPEN) return;
+  #dispatchMessage(content, message = { type: "event" }) {
+    if (this.#readyState === this.OPEN) this.dispatchEvent(this.#event(content, message));
+  }
+
+  /**
+   * @param {string | Uint8Array} content
+   * @param {Message} message
+   * @returns {SessionEvent}
+   */
+  #event(content, message) {
     let data = typeof content === "string" ? content : /** @type {ArrayBuffer | Blob} */ (content.buffer);
     if (typeof data !== "string" && this.#binaryType === "blob") data = new Blob([data]);
-    this.dispatchEvent(messageEvent(type, { data, origin: this.#url.origin }));
+    const fields = { data, origin: this.#url.origin, lastEventId: (isAppended(message) && message.message_id) || "" };
+    const event = /** @type {MessageEvent} */ (messageEvent(message.type === "event" ? "message" : "sent", fields));
+    return Object.assign(event, { cursor: message.stream_id ?? START });
   }
 
   /**
@@ -1138,15 +1223,16 @@ export class ResumingWebSocket extends SocketBase {
    * @param {Error} cause
    */
   #checkPatience(cause) {
-    const reachedSite = cause instanceof CloseError ? cause.code === 1012 || cause.code === 1013 : cause instanceof NoNodeError && !this.#history;
+    const reachedSite = cause instanceof CloseError ? cause.code === 1012 || cause.code === 1013 : cause instanceof NoNodeError && !this.#backlog;
     const rejection = this.#rejection ?? (reachedSite ? cause : null);
     this.#rejection = null;
-    if (this.#history) {
-      // A browser reports a site without replay like an unreachable one.
-      if (cause instanceof NoNodeError) throw cause;
-      if (!rejection) throw new NoSessionError(`could not connect (${cause.message}). If the site is up, ${NEEDS_REPLAY}`);
-      this.#history = [];
-      this.#session.rewind(); // the node does not dial the backend for a socket with a cursor
+    if (this.#backlog) {
+      if (cause instanceof NoNodeError && !this.#connectedAt) throw cause;
+      if (!rejection && !this.#persists) {
+        // A browser reports a site without replay like an unreachable one.
+        throw new NoSessionError(`could not connect (${cause.message}). If the site is up, ${NEEDS_REPLAY}`);
+      }
+      this.#startOver();
     }
     const now = Date.now();
     this.#outage ??= { since: now, last: now, attempts: 0 };
@@ -1155,9 +1241,40 @@ export class ResumingWebSocket extends SocketBase {
     outage.last = now;
     outage.rejectedSince = rejection ? (outage.rejectedSince ?? now) : undefined;
     const expired = now - (outage.rejectedSince ?? now) >= PATIENCE_MS.rejections || now - outage.since >= PATIENCE_MS.failures;
-    if (expired && (this.#history || outage.attempts >= MIN_ATTEMPTS)) {
+    if (expired && !this.#persists && (this.#backlog || outage.attempts >= MIN_ATTEMPTS)) {
       throw new Error(`gave up after ${Math.round((now - outage.since) / 1000)} s: ${(rejection ?? cause).message}`);
     }
+  }
+
+  /** Only a refusal ends the socket. */
+  get #persists() { return this.#reconnects && !this.#closing; }
+
+  // The node does not dial the backend for a socket with a cursor.
+  #startOver() {
+    this.#backlog = [];
+    this.#session.rewind();
+  }
+
+  /**
+   * Reports whether a new backend connection could follow the error. A backend refuses a user with 1008 or a code of its
+   * own. It may also close at once with 1000, and the node then withholds the history.
+   *
+   * @param {Error} error
+   */
+  #mayReopen(error) {
+    if (!(error instanceof CloseError)) return error instanceof LossError || error instanceof GapError;
+    const { code } = error;
+    if (code === 1000) return !this.history.unavailable || Date.now() - this.#connectedAt >= HEALTHY_AFTER_MS;
+    return code === CONNECTION_LOST || (code < 3000 && code !== 1008 && code !== 1009);
+  }
+
+  #reopen() {
+    if (!this.#backlog && Date.now() - this.#connectedAt >= HEALTHY_AFTER_MS) this.#shortConnections = 0;
+    this.#online = false;
+    this.#standIn?.disconnected();
+    this.#startOver();
+    const limit = Math.min(DEFAULTS.minBackoffMs * 2 ** this.#shortConnections++, SITE_OPTIONS.maxBackoffMs);
+    this.#reopenTimer = setTimeout(this.#run, limit * (1 - Math.random() / 2));
   }
 
   /**
@@ -1190,16 +1307,18 @@ export class ResumingWebSocket extends SocketBase {
   /** @param {Error} error */
   #fail(error) {
     if (this.#ended) return;
-    const fallsBack = this.#hasFallback && this.#history && error instanceof NoSessionError;
+    if (this.#persists && this.#mayReopen(error)) return this.#reopen();
+    const fallsBack = this.#hasFallback && this.#backlog && error instanceof NoSessionError;
     if (fallsBack || this.#site.onlyClosing) return this.#end(error);
     if (!(error instanceof CloseError)) return this.#end(this.#log(error));
-    if (this.#history?.length) this.#queueOpen(this.#history, ""); // the backend's last words precede its close
+    if (this.#backlog?.some(hasContent)) this.#queueOpen(this.#backlog, ""); // the backend's last words precede its close
     this.#end({ code: error.code, reason: error.reason, wasClean: true });
   }
 
   /** @param {Closure | Error} outcome */
   #end(outcome) {
     this.#ended = true;
+    clearTimeout(this.#reopenTimer);
     this.#session.close();
     ResumingWebSocket.#closedOffline.delete(this);
     for (const start of this.#successors.splice(0)) setTimeout(start, SUCCESSOR_MS.forwarding);
@@ -1231,6 +1350,119 @@ export class ResumingWebSocket extends SocketBase {
     console.error(`ResumingWebSocket to ${this.#url.origin}${this.#url.pathname} failed: ${error.message}${lost}`); // the query may be secret
     return error;
   }
+}
+
+/** Tracks which part of a session's history a page has, across its backend connections, and reads earlier parts. */
+class HistoryTracker {
+  /** @type {Readonly<SessionHistory>} */
+  state = { earlier: false, trimmed: false, unavailable: false, lost: false };
+  cursor; // of the last recorded entry that the page has
+  #last;
+  #pageOptions;
+  /** @type {string | undefined} */
+  #until; // the page has what follows it; undefined until the first replay
+  /** @type {Promise<unknown>} */
+  #paging = Promise.resolve(); // the last call of earlier
+
+  /**
+   * @param {ResumingOptions} options
+   * @param {(parameters: string[]) => Options} pageOptions Returns the options of a Session that reads one page.
+   */
+  constructor({ from, last }, pageOptions) {
+    this.cursor = from ?? START;
+    this.#last = last;
+    this.#pageOptions = pageOptions;
+  }
+
+  /** Where the replay of a new backend connection begins. */
+  get start() {
+    return this.cursor === START ? { last: this.#last } : { from: this.cursor };
+  }
+
+  /** @param {Message | undefined} replaying The first status of a new backend connection, unless that is unrecorded. */
+  begin(replaying) {
+    if (!replaying) return;
+    const { stream_id: start, oldest, earlier } = replaying;
+    const skips = this.cursor !== START && start !== undefined && start !== this.cursor;
+    if (skips) this.#update({ lost: true });
+    if (this.#until === undefined) this.#update({ trimmed: Boolean(oldest), earlier: Boolean(earlier) });
+    this.#until ??= start ?? START;
+    if (start && epochOf(start) !== epochOf(this.cursor)) this.cursor = start;
+  }
+
+  /**
+   * Notes a status or an entry, and reports whether it is a message that the page lacks.
+   *
+   * @param {Message} message
+   */
+  advance(message) {
+    const { type, state, reason, stream_id: cursor = START } = message;
+    if (state === "replaying" || state === "unrecorded") this.#update({ unavailable: state === "unrecorded" });
+    if (reason === "transcript_lost") this.#update({ lost: true });
+    if (type === "status" || this.state.unavailable) return hasContent(message);
+    // The node replays everything if a restore has undone the cursor. A node of v0.12.0 always does.
+    if (epochOf(cursor) === epochOf(this.cursor) && !isAfter(cursor, this.cursor)) return false;
+    this.cursor = cursor;
+    return hasContent(message);
+  }
+
+  /** @param {number} count */
+  earlier(count) {
+    const reading = this.#paging.then(() => this.#readEarlier(count));
+    this.#paging = reading.catch(() => {});
+    return reading;
+  }
+
+  /**
+   * Reads pages until it has count messages, because a page's size includes its markers. A failure changes nothing.
+   *
+   * @param {number} count
+   */
+  async #readEarlier(count) {
+    /** @type {Message[]} */
+    let found = [];
+    let until = this.#until ?? START;
+    const changes = /** @type {Partial<SessionHistory>} */ ({ earlier: this.state.earlier });
+    while (changes.earlier && found.length < count) {
+      const page = await readPage(this.#pageOptions([`until=${until}`, `last=${count - found.length}`]));
+      const { stream_id: start, epoch, oldest, earlier } = page.find(({ state }) => state === "replaying") ?? {};
+      if (epoch !== epochOf(until) || page.some(({ reason }) => reason === "transcript_lost")) changes.lost = true;
+      else if (!start) throw new Error("the node that has the session is too old to send a part of its history");
+      if (oldest) changes.trimmed = true;
+      changes.earlier = Boolean(earlier) && isAfter(until, start ?? until);
+      found = [...page.filter((m) => hasContent(m) && !isAfter(m.stream_id ?? START, until)), ...found];
+      until = start ?? until;
+    }
+    if (this.state.earlier) this.#until = until;
+    this.#update(changes);
+    return found;
+  }
+
+  /** @param {Partial<SessionHistory>} changes */
+  #update(changes) {
+    this.state = { ...this.state, ...changes };
+  }
+}
+
+/**
+ * Returns the statuses and entries of one replay at a site. It makes one attempt.
+ *
+ * @param {Options} options
+ */
+async function readPage(options) {
+  /** @type {Message[]} */
+  const page = [];
+  const atSite = { [AT_SITE]: { expendable: false, onlyClosing: false, onData() {} } };
+  const onRetry = (/** @type {Error} */ cause) => {
+    throw cause;
+  };
+  const session = new Session({ ...options, ...atSite, onRetry });
+  await session.run((message) => {
+    if (message.type === "error") throw closeOrLoss(message);
+    if (message.state === "replay_complete") session.close();
+    else page.push(message);
+  });
+  return page;
 }
 
 /**
@@ -1513,8 +1745,29 @@ function messageEvent(type, fields) {
  *
  * @param {Message} message
  */
-function closeOrLoss({ reason, code = 1005, error = "" }) {
-  return reason === "backend_closed" && code !== 1006 ? new CloseError(code, error) : new Error(error ? `${reason}: ${error}` : reason);
+function closeOrLoss({ type, reason, code = 1005, error = "" }) {
+  if (reason === "backend_closed" && code !== 1006) return new CloseError(code, error);
+  return new (type === "loss" ? LossError : Error)(error ? `${reason}: ${error}` : reason);
+}
+
+/** @param {Message} message */
+function hasContent({ type }) {
+  return type === "event" || type === "command";
+}
+
+/**
+ * Reports whether a server or a job has written a message. A backend can choose any ID, but always has a generation.
+ *
+ * @param {Message} message
+ */
+function isAppended({ type, generation }) {
+  return type === "event" && generation === undefined;
+}
+
+/** @param {Message} message An event or a command, with its payload as JSON text. */
+function contentOf({ payload }) {
+  const text = /** @type {string} */ (payload);
+  return /^\s*\{\s*"\$(text|binary)"/.test(text) ? rawMessage(JSON.parse(text)) : text;
 }
 
 /**
@@ -1648,6 +1901,48 @@ function isAfter(a, b) {
   const [epochA = 0n, seqA = 0n] = a.split("-").map(BigInt);
   const [epochB = 0n, seqB = 0n] = b.split("-").map(BigInt);
   return epochA > epochB || (epochA === epochB && seqA > seqB);
+}
+
+/** @param {string} cursor */
+function epochOf(cursor) {
+  return cursor.split("-")[0];
+}
+
+/**
+ * Returns the handshake's parameter that says where the replay begins, if it needs one.
+ *
+ * @param {string} cursor
+ * @param {{ last?: number | undefined, from?: string | undefined }} start Applies until there is a cursor.
+ */
+function startParameter(cursor, { last, from }) {
+  if (cursor !== START) return `after=${cursor}`;
+  if (from) return `from=${from}`;
+  return last ? `last=${last}` : undefined;
+}
+
+/** @param {Pick<Options, "after" | "from" | "last">} options */
+function checkStart({ after, from, last }) {
+  for (const [name, cursor] of Object.entries({ after, from })) {
+    if (!/^\d+-\d+$/.test(cursor ?? START)) throw new TypeError(`${name} must be <integer>-<integer>, got ${cursor}`);
+  }
+  if (last !== undefined) checkCount("last", last);
+  if ([after, from, last].filter(Boolean).length > 1) throw new TypeError("only one of after, from and last may be set");
+}
+
+/** @param {ResumingOptions} options */
+function checkNamedOptions(options) {
+  checkStart(options);
+  for (const name of /** @type {const} */ (["last", "from", "reconnect"])) {
+    if (options[name] && !options.session) throw new TypeError(`${name} needs the option session`);
+  }
+}
+
+/**
+ * @param {string} name
+ * @param {number} count
+ */
+function checkCount(name, count) {
+  if (!Number.isSafeInteger(count) || count < 1) throw new RangeError(`${name} must be a positive integer, got ${count}`);
 }
 
 /** @param {number} code */

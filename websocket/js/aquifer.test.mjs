@@ -117,29 +117,39 @@ test("resends unrecorded commands in order", (t) => {
   assert.deepEqual(f.handled, ["command_recorded a", "invalid_message c"]);
 });
 
-for (const first of [{ type: "heartbeat" }, status("replaying")]) {
-  test(`resends what a waiting room has discarded, after the node's ${first.state ?? first.type}`, (t) => {
-    const f = start(t);
-    f.session.send(1, "a");
-    f.open();
-    f.receive(status("queued"), status("admitted"));
-    f.session.send(1, "b");
-    assert.deepEqual(f.socket.sent.splice(0), ["a"]); // b could reach the node before a
-    f.receive(first);
-    assert.deepEqual(f.socket.sent.splice(0), ["a", "b"]);
-    f.receive(status("replaying"), { type: "heartbeat" }, status("connected"));
-    assert.deepEqual(f.socket.sent, []);
-  });
+test("resends what a waiting room has discarded, after the node's heartbeat", (t) => {
+  const f = start(t);
+  f.session.send(1, "a");
+  f.open();
+  f.receive(status("queued"), status("admitted"));
+  f.session.send(1, "b");
+  assert.deepEqual(f.socket.sent.splice(0), ["a"]); // b could reach the node before a
+  f.receive({ type: "heartbeat" });
+  assert.deepEqual(f.socket.sent.splice(0), ["a", "b"]);
+  f.receive(status("replaying"), { type: "heartbeat" }, status("connected"));
+  assert.deepEqual(f.socket.sent, []);
+});
 
-  test(`sends each command once if the node's ${first.state ?? first.type} comes first`, (t) => {
-    const f = start(t);
-    f.session.send(1, "a");
-    f.open();
-    f.receive(first, status("of_a_later_release"));
-    f.session.send(1, "b");
-    assert.deepEqual(f.socket.sent.splice(0), ["a", "b"]);
-    f.receive({ type: "heartbeat" }, status("connected"));
-    assert.deepEqual(f.socket.sent, []);
+test("sends each command once if the node's heartbeat comes first", (t) => {
+  const f = start(t);
+  f.session.send(1, "a");
+  f.open();
+  f.receive({ type: "heartbeat" }, status("of_a_later_release"));
+  f.session.send(1, "b");
+  assert.deepEqual(f.socket.sent.splice(0), ["a", "b"]);
+  f.receive({ type: "heartbeat" }, status("connected"));
+  assert.deepEqual(f.socket.sent, []);
+});
+
+for (const [option, value] of [["last", 5], ["from", "7-2"]]) {
+  test(`an inbox opens with ${option}, and resumes from where that replay began`, (t) => {
+    const f = start(t, { [option]: value, inbox: true });
+    const query = () => ["backend", option, "after"].map((name) => f.socket.url.searchParams.get(name));
+    f.reconnect();
+    assert.deepEqual(query(), ["none", String(value), null]);
+    f.receive({ type: "heartbeat" }, status("replaying", { epoch: "7", stream_id: "7-2" }));
+    f.reconnect();
+    assert.deepEqual(query(), ["none", null, "7-2"]);
   });
 }
 
@@ -254,8 +264,9 @@ test("a stalled handshake and an unconfirmed command lead to a new connection", 
   f.fire(15_000, 15_000);
   f.fire();
   f.open();
-  f.receive(status("replaying")); // an older node, which sends no heartbeats
+  f.receive(status("queued")); // a waiting room has no heartbeats
   assert.ok(f.idle());
+  f.receive(status("connected"));
   f.session.send(1, "a");
   f.fire(59_999, 60_001);
   f.fire();
@@ -455,7 +466,7 @@ test("a page checks its connection when it comes online or is shown", (t) => {
   f.fire(7000, 7000);
   f.fire();
   f.open();
-  f.receive(status("replaying")); // an older node
+  f.receive(status("queued")); // a waiting room
   emit("online");
   assert.ok(f.idle());
   f.session.close();
@@ -480,7 +491,7 @@ test("no command is repeated into or out of an unrecorded socket", (t) => {
   f.session.send(1, "dropped");
   const sent = [];
   f.socket.send = (text) => sent.push(`${JSON.parse(text).type} ${JSON.parse(text).message_id}`);
-  f.receive(status("unrecorded", { stream_id: "2-0" }), { type: "command_relayed", message_id: "dropped" }, event("a", "2-2"));
+  f.receive(heartbeat, status("unrecorded", { stream_id: "2-0" }), { type: "command_relayed", message_id: "dropped" }, event("a", "2-2"));
   f.session.send(1, "unconfirmed");
   assert.deepEqual(sent, ["relay dropped", "relay unconfirmed"]);
   f.drop();

@@ -12,7 +12,7 @@ test("the handshake keeps the site's URL, and adds a random UUID", async (t) => 
   const f = start(t, {}, "http://site/?q=a%20b+c&flag", ["v1", "v2"]);
   const [, id] = /session_id=([^&]*)/.exec(f.socket.url);
   assert.match(id, /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/);
-  const ours = `session_id=${id} on_loss=close on_gap=message on_store_failure=relay heartbeat=true parts=true confirm=true`.split(" ");
+  const ours = `session_id=${id} on_gap=message heartbeat=true parts=true confirm=true on_loss=close on_store_failure=relay`.split(" ");
   assert.equal(f.socket.url, `ws://site/?q=a%20b+c&flag&aqueduct_${ours.join("&aqueduct_")}`);
   assert.deepEqual(f.socket.offered, ["aqueduct.v1", "v1", "v2"]);
   assert.deepEqual([f.ws.url, f.ws.readyState, f.ws.protocol], ["ws://site/?q=a%20b+c&flag", ResumingWebSocket.CONNECTING, ""]);
@@ -34,7 +34,7 @@ test("arguments are checked as the standard class checks them", (t) => {
 
 test("the history follows the open event, without its markers and the socket's own messages", async (t) => {
   const f = start(t, { session: "chat 42&", sent: true });
-  assert.match(f.socket.url, /\?aqueduct_session_id=chat%2042%26&.*&aqueduct_named=true&aqueduct_commands=true$/);
+  assert.match(f.socket.url, /\?aqueduct_session_id=chat%2042%26&.*&aqueduct_named=true&aqueduct_commands=true&/);
   f.replay(command(1, "earlier", { $text: "question" }), event(2, '"answer"'), loss(3, "backend_closed", { code: 1000 }));
   assert.deepEqual(await f.events(), []);
   f.receive(status("connected"));
