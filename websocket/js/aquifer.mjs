@@ -793,8 +793,9 @@ export class Session {
 /** @typedef {{ readonly code: number, readonly reason: string, readonly wasClean: boolean }} Closure */
 /**
  * lastEventId is "append:" or "job:" and an ID, or "" for a backend's message. cursor is a value for the option from.
+ * It is always set, and optional only so that the class fits the type of the standard one.
  *
- * @typedef {MessageEvent & { readonly cursor: string }} SessionEvent
+ * @typedef {MessageEvent & { readonly cursor?: string }} SessionEvent
  */
 /**
  * @typedef {{
