@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/runner"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/undelivered"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/agenda"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
@@ -133,6 +134,12 @@ type jobWiring struct {
 // sweepInterval is how often expired jobs are deleted. Reads hide an expired job until then.
 const sweepInterval = 10 * time.Second
 
+// The limits of the deliveries to all sessions together.
+const (
+	sessionRPS        = 1e6
+	sessionDeliveries = 256
+)
+
 // build creates the path of a job from its end to its start, so that each part gets the parts that it calls.
 func (w *jobWiring) build(context.Context) error {
 	w.hub = events.New(events.Config{Wait: w.cfg.StreamDeliveryWait(), Registerer: w.deps.Registry})
@@ -146,7 +153,7 @@ func (w *jobWiring) build(context.Context) error {
 	w.records = webrecords.New(w.models.isolation.Owners.Wrap(w.storage.store), importer)
 	w.hookRunner = w.newWebhookRunner()
 	w.webhooks = w.newQueue(queue.Config{
-		Line: job.Deliveries, Runner: w.hookRunner, Settings: w.limits.policy.ReceiverSettings, DefaultHold: w.limits.policy.ReceiverHold,
+		Line: job.Deliveries, Runner: w.hookRunner, Settings: w.receiverSettings, DefaultHold: w.limits.policy.ReceiverHold,
 		Delivery: w.limits.policy.ReceiverDelivery, Draining: w.draining.Load, KeepsBacklog: w.cfg.ShutdownKeepBacklog,
 	})
 	w.payloads = payload.New(w.records, w.memoryLimit()/requestMemoryDivisor, w.tempDir(), func() bool { return w.storage.gate.CheckDisk() != nil })
@@ -180,6 +187,14 @@ func (w *jobWiring) build(context.Context) error {
 	w.register(feature{Name: "scheduler", Run: w.scheduler.Run})
 	w.register(feature{Name: "targets", Run: w.targets.Run})
 	return w.deps.Registry.Register(w.telemetry.metrics.Gauges(w.queue.Views))
+}
+
+// receiverSettings gives the deliveries to sessions no rate, because they do not leave the fleet.
+func (w *jobWiring) receiverSettings(host string) pace.Settings {
+	if host == job.SessionReceiver {
+		return pace.Settings{RPS: sessionRPS, MaxConcurrent: sessionDeliveries, Parts: pace.Parts{RPS: 1, MaxConcurrent: 1}}
+	}
+	return w.limits.policy.ReceiverSettings(host)
 }
 
 // newQueue completes c with the settings that both queues have in common.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/fence"
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
-	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/owners"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
@@ -37,7 +37,7 @@ func (p *modelParts) confine(ctx context.Context) context.Context {
 // confineSessions returns websocket.Config.SessionContext. defaultUpstream is the operator's backend, and may be empty.
 func (p *modelParts) confineSessions(defaultUpstream string) func(context.Context, string) context.Context {
 	return func(ctx context.Context, id string) context.Context {
-		if !auth.IsUserSession(id) {
+		if sitesession.AddressOf(id).User == "" {
 			return ctx
 		}
 		return fence.PublicOnly(p.confine(ctx), defaultUpstream)

@@ -60,6 +60,7 @@ type socketWiring struct {
 	storage   *storageParts
 	transport *transportParts
 	models    *modelParts
+	jobs      *jobParts
 	peers     *peerParts
 	calls     *lifecycle.Calls
 }
@@ -68,16 +69,16 @@ type socketWiring struct {
 func (w *socketWiring) build(context.Context) error {
 	c := w.cfg.WebSocket
 	if !c.Enabled {
-		w.addTranscriptRoutes(nil, false, nil)
+		w.register(feature{Name: "transcripts", Routes: new(transcripts.Reader).Routes()}) // they respond with 404
 		return nil
 	}
 	s := &sockets.Store{Gate: w.storage.gate}
-	transcripts, err := w.addTranscriptStore(s)
+	recorded, err := w.addTranscriptStore(s)
 	if err != nil {
 		return err
 	}
 	cfg := websocket.Config{
-		Store: transcripts, Dial: sockets.GuardedDial(w.transport.egress), Authorities: w.authorities.system, Admit: s.Admit,
+		Store: recorded, Dial: sockets.GuardedDial(w.transport.egress), Authorities: w.authorities.system, Admit: s.Admit,
 		AllowHost:       w.cfg.jobRules().AllowsHost,
 		DefaultUpstream: c.DefaultUpstream, AllowedOrigins: c.AllowedOrigins, AllowUnrecorded: c.AllowUnrecorded,
 		MaxClients:   max(c.MaxClientConnections, min(w.portSockets(), maxDefaultSessions)),
@@ -103,11 +104,11 @@ func (w *socketWiring) build(context.Context) error {
 	if moves != nil {
 		w.addSessionMoves(moves, server)
 	}
-	w.addTranscriptRoutes(transcripts, s.Disk != nil, server)
+	w.addTranscriptRoutes(recorded, s.Disk != nil, server)
 	w.siteSessions = w.siteSessionLimits(s, server)
 	w.register(feature{
 		Name:      "websocket",
-		Configure: func(c *api.Config) { c.WebSocket = server },
+		Configure: func(c *api.Config) { c.WebSocket, c.CheckSession = server, w.checkSession },
 		Health:    func(h *api.Health) { h.WebSocket = new(server.Health()) },
 		Measure: func(r *load.Readings) {
 			r.Sessions = load.Usage{Used: int64(server.Health().Clients), Limit: int64(cfg.MaxClients)}
@@ -169,15 +170,6 @@ func (w *socketWiring) hasReplayRoute() bool {
 	return false
 }
 
-// addTranscriptRoutes registers the routes that list, export and delete transcripts. Without a store, they respond with 404.
-func (w *socketWiring) addTranscriptRoutes(s transcript.Store, onDisk bool, server *websocket.Server) {
-	reader := &transcripts.Reader{Catalog: s, Delete: server.DeleteTranscript, Logger: w.deps.Logger}
-	if w.peers.cluster != nil && onDisk {
-		reader.Peers, reader.SelfID = w.peers.cluster, w.cfg.Cluster.SelfID
-	}
-	w.register(feature{Name: "transcripts", Routes: reader.Routes()})
-}
-
 // siteSessionLimits returns the limits of the sessions of routes with replay.
 func (w *socketWiring) siteSessionLimits(s *sockets.Store, server *websocket.Server) *sitesession.Limits {
 	var warnings ratelog.Limiter
@@ -204,15 +196,24 @@ func (w *socketWiring) siteSessionLimits(s *sockets.Store, server *websocket.Ser
 	return &sitesession.Limits{MaxMessageBytes: max(w.cfg.WebSocket.MaxMessageBytes, min(siteMessageBytes, inMemory)), Transcripts: ledger}
 }
 
-// newSessionService returns the service that finds and moves Pebble transcripts. It is nil with Valkey, or without peers.
+// newSessionService returns the service that finds and moves transcripts. It is nil if no other store can have any.
 func (w *socketWiring) newSessionService(s *sockets.Store) (*sessions.Service, *websocket.Cluster) {
-	if s.Disk == nil || w.peers.cluster == nil && w.peers.failover == nil {
+	if w.peers.failover == nil && (s.Disk == nil || w.peers.cluster == nil) {
 		return nil, nil
 	}
 	c := sessions.Config{
-		NodeID: w.cfg.memberID(), Store: s.Disk.Mover(), Members: sessions.Alone{}, Regions: sessions.Alone{}, Logger: w.deps.Logger,
-		RestartTime: seconds(w.cfg.Cluster.PruneTTLSeconds), Moves: len(w.cfg.Cluster.PeerSecret) > 0,
-		Disk: s.Room,
+		NodeID: w.cfg.memberID(), Region: w.cfg.Regions.Self, Members: sessions.Alone{}, Regions: sessions.Alone{},
+		RestartTime: seconds(w.cfg.Cluster.PruneTTLSeconds), Logger: w.deps.Logger,
+	}
+	if s.Disk != nil {
+		c.Store = s.Disk.Mover()
+		c.Finder = c.Store
+		c.Catalog = s.Disk
+		c.Disk = s.Room
+		c.Moves = len(w.cfg.Cluster.PeerSecret) > 0
+	} else {
+		c.Finder = s.Valkey.Finder()
+		c.Catalog = s.Valkey
 	}
 	var dial websocket.DialFunc
 	if w.peers.failover != nil {
@@ -226,14 +227,15 @@ func (w *socketWiring) newSessionService(s *sockets.Store) (*sessions.Service, *
 		c.Members, dial = w.peers.cluster, w.peers.cluster.DialPeer
 	}
 	service := sessions.New(c)
-	if w.peers.failover != nil {
+	if w.peers.failover != nil && s.Disk != nil {
 		w.peers.failover.Transcripts = service.DrainProgress
 	}
-	return service, &websocket.Cluster{Owner: service.Owner, Dial: dial}
+	return service, &websocket.Cluster{Owner: service.Owner, Apply: service.Apply, Dial: dial}
 }
 
 // addSessionMoves registers the service.
 func (w *socketWiring) addSessionMoves(service *sessions.Service, server *websocket.Server) {
+	service.ApplyHere = server.ApplyHere
 	grace := seconds(w.cfg.WebSocket.DrainGraceSeconds)
 	endSessions := func(ctx context.Context) {
 		server.RestartSessions(ctx, grace, time.Now().Add(lifecycle.ExtendedCallTime))
@@ -248,7 +250,7 @@ func (w *socketWiring) drainSessions(server *websocket.Server, moves *sessions.S
 	return func(ctx context.Context) func() {
 		deadline, _ := ctx.Deadline()
 		closed := server.Shutdown(sockets.ShutdownTimes(seconds(w.cfg.WebSocket.DrainGraceSeconds), max(time.Until(deadline), 0)))
-		if moves == nil {
+		if moves == nil || s.Disk == nil {
 			return func() { <-closed }
 		}
 		w.checkTranscripts = func() {

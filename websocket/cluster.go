@@ -96,7 +96,9 @@ func (s *Server) bridge(w http.ResponseWriter, r *http.Request, q request, peer 
 func (s *Server) dialPeer(r *http.Request, q request, peer *Peer) (*socket.Conn, *http.Response, error) {
 	header := forwardedHeader(r.Header)
 	timeout := s.cfg.HandshakeTimeout
-	header.Set(protocol.HeaderUpstreamURL, q.upstream.String())
+	if q.upstream.Host != "" { // an inbox may have none
+		header.Set(protocol.HeaderUpstreamURL, q.upstream.String())
+	}
 	dialer := socket.Dialer{Options: s.shared.Dialer.Options, DialContext: s.cfg.Cluster.Dial, Prepare: peer.Sign, Subprotocols: q.subprotocols}
 	dialer.Authorities = s.cfg.Authorities
 	if q.raw {
@@ -122,7 +124,7 @@ func ownerRejection(resp *http.Response) *rejection {
 		return nil
 	}
 	concerning := []int{http.StatusBadRequest, http.StatusConflict, http.StatusTooManyRequests, http.StatusServiceUnavailable}
-	if fromBackend := r.body.Code != 0; !fromBackend && !slices.Contains(concerning, resp.StatusCode) {
+	if forClient := r.body.Code != 0; !forClient && !slices.Contains(concerning, resp.StatusCode) {
 		return nil
 	}
 	r.copyHeaders(resp.Header)

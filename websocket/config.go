@@ -44,7 +44,7 @@ type Config struct {
 	Admit func() *Overload
 	// Memory is the budget for messages of 32 KiB and more, which wait for it. They aim to take at most half. Nil means no limit.
 	Memory MemoryBudget
-	// Cluster routes each session to one node. It is nil for a single node and for nodes that share their Store.
+	// Cluster routes each session to one node. It is nil for a single node, and if all nodes share their Store.
 	Cluster *Cluster
 
 	// DefaultUpstream is the backend URL for handshakes that name none.
@@ -125,6 +125,8 @@ type Overload struct {
 type Cluster struct {
 	// Owner returns that node, or nil if it is this one. After an error the handshake is rejected with status 503.
 	Owner func(r *http.Request, session string) (*Peer, error)
+	// Apply calls Server.ApplyHere at that node. It is for nodes, and other programs leave it nil.
+	Apply func(context.Context, Change) (Applied, error)
 	// Dial opens the connections to other nodes.
 	Dial DialFunc
 }

@@ -76,6 +76,10 @@ func (s *Server) openOwned(r *http.Request, q *request, sess *session.Session) (
 		state, err = s.cfg.Store.Open(ctx, q.session)
 		return err
 	})
+	if err == nil && q.readsOnly() {
+		rejected, err := s.checkReader(r.Context(), *q, sess, state)
+		return state, rejected, err
+	}
 	owned := sess.Owns(state)
 	if _, unrecorded := session.SpanOf(q.after); err != nil || owned && !unrecorded {
 		return state, nil, err
@@ -94,6 +98,29 @@ func (s *Server) openOwned(r *http.Request, q *request, sess *session.Session) (
 		return state, unavailable("another socket has taken the session"), nil
 	}
 	return state, nil, err
+}
+
+// checkReader decides whether a socket without a backend may read a transcript. New credentials may page back if the
+// backend accepts them, which leaves the session to its other sockets.
+func (s *Server) checkReader(
+	ctx context.Context, q request, sess *session.Session, state transcript.State,
+) (rejected *rejection, _ error) {
+	var allowed bool
+	err := s.callStore(ctx, q, func(ctx context.Context) (err error) {
+		allowed, err = sess.MayRead(ctx, state)
+		return err
+	})
+	switch {
+	case allowed || err != nil:
+		return nil, err
+	case q.inbox:
+		rejected = reject(http.StatusForbidden, "backend=none needs the credentials that the session's backend has got")
+		rejected.body.Code = rejected.status
+		return rejected, nil
+	}
+	ticket, rejected := s.checkCredentials(ctx, q, sess, state)
+	ticket.Release()
+	return rejected, nil
 }
 
 // checkCredentials makes the client's handshake at the backend, at the scheduler's pace, and leaves the connection to

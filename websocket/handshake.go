@@ -13,6 +13,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
+const storeFailure = "the transcript store is unavailable"
+
 // ServeHTTP performs the handshake and returns; the session continues in the background.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	status, site := http.StatusSwitchingProtocols, sitesession.FromContext(r.Context())
@@ -40,6 +42,9 @@ func (s *Server) handshake(w http.ResponseWriter, r *http.Request) *rejection {
 		return rejected
 	}
 	q, rejected := s.parse(r)
+	if rejected == nil {
+		rejected = s.locateSite(r, &q)
+	}
 	if !s.accepts(q.raw && s.shared.Holds(q.session)) {
 		return drainingRejection()
 	}
@@ -50,10 +55,11 @@ func (s *Server) handshake(w http.ResponseWriter, r *http.Request) *rejection {
 	if s.cfg.Admit != nil {
 		overload = s.cfg.Admit()
 	}
-	if q.storeUnusable = overload.concernsDisk(); overload != nil && !q.storeUnusable {
+	if overload != nil && !overload.concernsDisk() {
 		return overloaded(overload)
 	}
-	if s.cfg.Cluster != nil {
+	q.storeUnusable = q.storeUnusable || overload != nil
+	if s.cfg.Cluster != nil && !q.unlocated() {
 		if local, rejected := s.route(w, r, &q); !local {
 			return rejected
 		}
@@ -87,21 +93,36 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 			s.shared.Warn("websocket transcript unavailable", "error", err)
 		}
 		if !s.mayOpenUnrecorded(r, q, sess, err) {
-			return false, unavailable("the transcript store is unavailable")
+			return false, unavailable(storeFailure)
 		}
 	}
 	after, ok := q.resume(state.Bounds)
-	if err != nil || q.site != nil && q.site.shutOut {
+	var until protocol.Cursor
+	switch {
+	case err != nil || q.site != nil && q.site.shutOut:
 		after, state = q.after, transcript.State{}
-	} else if !ok {
+	case !ok:
 		return false, s.reportGap(w, r, q, replayGap(state.Bounds))
+	case q.window != window{}:
+		sess.Partial = true
+		if after, until, err = s.positions(r.Context(), q, state.Bounds); err != nil {
+			return false, unavailable(storeFailure)
+		}
 	}
+	return s.upgrade(w, r, q, sess, state, after, until)
+}
+
+// upgrade takes a slot, completes the handshake and starts the session. until is the end of the request's window.
+func (s *Server) upgrade(
+	w http.ResponseWriter, r *http.Request, q request, sess *session.Session, state transcript.State,
+	after, until protocol.Cursor,
+) (started bool, _ *rejection) {
 	place, rejected := s.reserve(q, sess.FollowsOnly())
 	if rejected != nil {
 		return false, rejected
 	}
 	var ticket *scheduler.Ticket
-	if sess.NeedsTicket(state) {
+	if sess.NeedsTicket(state) && !q.readsOnly() {
 		if ticket = s.shared.Scheduler.TryJoin(q.upstream.Host); ticket == nil {
 			s.release(place)
 			return false, s.tooManyWaiting()
@@ -118,7 +139,15 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 	}
 	sess.OnClientLeft = func() { s.vacate(place) }
 	sess.Returning, sess.OnUnrecorded = q.resumes(), s.onUnrecorded(q)
-	sess.Start(client, after, state, ticket, func() { s.release(place) })
+	done := func() { s.release(place) }
+	switch {
+	case q.window.until != nil:
+		sess.StartReading(client, after, until, state, done)
+	case q.inbox:
+		sess.StartReading(client, after, protocol.Cursor{}, state, done)
+	default:
+		sess.Start(client, after, state, ticket, done)
+	}
 	s.occupy(place, sess)
 	return true, nil
 }

@@ -32,10 +32,15 @@ type request struct {
 	raw           bool         // the backend does not speak aqueduct.v1
 	subprotocols  []string     // for a raw backend
 	site          *siteRequest // nil at /websocket
+	window        window
+	inbox         bool // the session has no backend
 }
 
 // resumes reports whether the client has had a socket of this transcript.
 func (q request) resumes() bool { return !q.after.IsZero() || q.epoch != nil }
+
+// readsOnly reports whether the socket connects to no backend.
+func (q request) readsOnly() bool { return q.inbox || q.window.until != nil }
 
 func isUpgrade(r *http.Request) bool {
 	return r.Method == http.MethodGet &&
@@ -56,13 +61,19 @@ func (s *Server) parse(r *http.Request) (request, *rejection) {
 	if err != nil {
 		return q, invalid(err)
 	}
-	q.relay = q.relay && s.cfg.AllowUnrecorded
+	q.relay = q.relay && s.cfg.AllowUnrecorded && !q.readsOnly()
 	named := r.Header.Get(protocol.HeaderUpstreamURL)
-	if named == "" && s.cfg.DefaultUpstream == "" {
+	hasBackend := named != "" || s.cfg.DefaultUpstream != ""
+	if !hasBackend && !q.inbox {
 		return q, invalid(errors.New(protocol.HeaderUpstreamURL + " is required"))
 	}
 	if origin := r.Header.Get("Origin"); named == "" && !s.allowsOrigin(origin, r.Host) {
-		return q, reject(http.StatusForbidden, fmt.Sprintf("the origin %.128q may not use the default backend", origin))
+		const rule = "the origin %.128q may not use the default backend or an inbox"
+		return q, reject(http.StatusForbidden, fmt.Sprintf(rule, origin))
+	}
+	if !hasBackend {
+		q.upstream = new(url.URL)
+		return q, nil
 	}
 	if q.upstream, err = ParseUpstream(cmp.Or(named, s.cfg.DefaultUpstream)); err != nil {
 		return q, invalid(fmt.Errorf("%s %w", protocol.HeaderUpstreamURL, err))
@@ -94,14 +105,16 @@ func parseQuery(raw string) (q request, err error) {
 	if err != nil {
 		return q, fmt.Errorf("the query string must be well-formed: %w", err)
 	}
-	switch q.session = params.Get(protocol.ParamSessionID); {
-	case q.session == "":
-		return q, errors.New("session_id is required")
-	case len(q.session) > protocol.MaxIDBytes:
-		return q, fmt.Errorf("session_id must have at most %d bytes, got %d", protocol.MaxIDBytes, len(q.session))
-	case !httpguts.ValidHeaderFieldValue(q.session) || strings.Trim(q.session, " \t") != q.session:
-		// The backend receives it in a header, which must not make two IDs look alike.
-		return q, fmt.Errorf("session_id must have no control characters and no surrounding spaces, got %q", q.session)
+	q.session = params.Get(protocol.ParamSessionID)
+	if err := sitesession.CheckName(q.session); err != nil {
+		return q, err
+	}
+	if q.window, err = parseWindow(params); err != nil {
+		return q, err
+	}
+	backend := params.Get(protocol.ParamBackend)
+	if q.inbox = backend == protocol.BackendNone; backend != "" && !q.inbox {
+		return q, fmt.Errorf("backend must be %q or absent, got %.64q", protocol.BackendNone, backend)
 	}
 	if q.after, err = protocol.ParseCursor(cmp.Or(params.Get(protocol.ParamAfter), "0-0")); err != nil {
 		return q, fmt.Errorf("after: %w", err)

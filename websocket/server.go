@@ -14,9 +14,8 @@
 // A stopping node outside a cluster does not wait for a backend's answer, unless the client returns within seconds
 // through another node that uses the same Valkey.
 //
-// Without Valkey, a client with a cursor waits three minutes for a dead node. A client without one does not, because
-// its session is probably new. If the hash of its session ID picks a node that has just died, its handshakes fail for
-// about 30 s, in case that node restarts and has a transcript after all. Another node then starts a new transcript.
+// Without Valkey, a session waits three minutes for the dead node that has its transcript. Another node then starts a
+// new one, which begins with a loss marker. New sessions do not wait, because the nodes know each other's sessions.
 package websocket
 
 import (
@@ -57,6 +56,7 @@ type Server struct {
 	unmarked     unmarkedSpans
 	openings     *gate.Set
 	handshakes   *prometheus.CounterVec
+	appends      prometheus.Counter
 	provenLogins sync.Map // the routes, with their login settings, whose site has named a user
 	// lifetime ends when the server drains and has no client left.
 	lifetime context.Context
@@ -136,6 +136,9 @@ func (s *Server) registerMetrics() {
 		Name: "aquifer_websocket_handshakes_total", Help: "WebSocket handshakes of clients, by HTTP status.",
 	}, []string{"status"})
 	s.handshakes.WithLabelValues("101")
+	s.appends = auto.NewCounter(prometheus.CounterOpts{
+		Name: "aquifer_websocket_appends_total", Help: "Messages of servers and outcomes of jobs that were added to sessions.",
+	})
 	gauge := func(name, help string, value func(Health) int) {
 		auto.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(value(s.Health())) })
 	}

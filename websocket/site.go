@@ -38,6 +38,12 @@ func parseSite(r *http.Request, site *sitesession.Site) (request, *rejection) {
 	if err != nil {
 		return q, invalid(fmt.Errorf("%s%w", sitesession.ParamPrefix, err)) // each error starts with its parameter
 	}
+	if q.inbox {
+		return q, invalid(fmt.Errorf("%sbackend must be absent, because the route's session_backend decides, got %q",
+			sitesession.ParamPrefix, protocol.BackendNone))
+	}
+	q.inbox = site.Inbox
+	q.relay = q.relay && !q.readsOnly()
 	q.session = site.StoredID(params)
 	q.raw, q.subprotocols = true, backendSubprotocols(r.Header.Values("Sec-WebSocket-Protocol"))
 	q.upstream = &url.URL{Scheme: "ws", Host: site.Route}
@@ -78,7 +84,7 @@ func (s *Server) target(r *http.Request, q request) session.Target {
 	dialer.MaxMessageBytes, dialer.PingInterval = q.site.MaxMessageBytes, noPings
 	t.Site = session.Site{
 		Dialer: dialer, Visitor: q.site.Visitor, Transcripts: q.site.Transcripts, LoginEnded: q.site.LoginEnded,
-		Named: q.site.named, OneConnection: q.site.oneConnection, Commands: q.site.commands,
+		Named: q.site.named, OneConnection: q.site.oneConnection && !q.readsOnly(), Commands: q.site.commands,
 		Confirms: q.site.confirms && !q.resumes(), URL: q.site.Target,
 	}
 	return t
@@ -88,10 +94,14 @@ func (s *Server) target(r *http.Request, q request) session.Target {
 // login_path lets it join a connection. An error of the store is returned, as by open. The state is zero if the client may not use the
 // transcript.
 func (s *Server) openSite(w http.ResponseWriter, r *http.Request, q *request, sess *session.Session) (transcript.State, *rejection, error) {
-	exists, err := s.exists(r.Context(), *q)
-	var joined bool
+	bounds, err := s.bounds(r.Context(), *q)
+	exists := bounds.Epoch != 0
+	if err == nil && bounds.Newest == 0 && (exists || q.inbox) && q.site.Transcripts != nil {
+		q.site.Transcripts.Add(q.site.Visitor, q.session, sitesession.Growth{})
+	}
+	joined := q.inbox
 	mayStore := exists || q.site.HasLogin && !q.resumes()
-	if err == nil && q.site.Login.Path != "" && mayStore {
+	if err == nil && q.site.Login.Path != "" && mayStore && !q.inbox {
 		joined, err = sess.Join(r.Context(), q.resumes())
 	}
 	switch {
@@ -105,7 +115,7 @@ func (s *Server) openSite(w http.ResponseWriter, r *http.Request, q *request, se
 	}
 	onlyGetsLoss := err != nil && q.resumes() && q.site.oneConnection
 	if (q.site.named || !exists) && !onlyGetsLoss && !joined {
-		if rejected := s.askBackend(w, r, *q, sess, exists); rejected != nil {
+		if rejected := s.askBackend(w, r, *q, sess, bounds.Newest > 0); rejected != nil {
 			return transcript.State{}, rejected, nil
 		}
 	}
@@ -116,11 +126,11 @@ func (s *Server) openSite(w http.ResponseWriter, r *http.Request, q *request, se
 	return state, nil, err
 }
 
-// exists reports whether a session has a transcript. Unlike open, it stores nothing.
-func (s *Server) exists(ctx context.Context, q request) (found bool, _ error) {
+// bounds returns those of a session's transcript, if it has one. Unlike open, it stores nothing.
+func (s *Server) bounds(ctx context.Context, q request) (found transcript.Bounds, _ error) {
 	err := s.callStore(ctx, q, func(ctx context.Context) error {
 		page, err := s.cfg.Store.Read(ctx, q.session, protocol.Cursor{}, 1) // the cursor of another epoch gets no entries
-		found = page.Epoch != 0
+		found = page.Bounds
 		return err
 	})
 	return found, err

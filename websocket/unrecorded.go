@@ -59,7 +59,7 @@ func (s *Server) onUnrecorded(q request) func(session.Span) <-chan struct{} {
 	switch {
 	case !q.relay:
 		return nil
-	case q.site != nil && q.site.oneConnection && (!q.site.named || q.site.shutOut):
+	case q.site != nil && q.site.oneConnection && (!q.site.named || q.site.shutOut), q.unlocated():
 		// No other socket misses these messages, and recording again would cost the page its backend connection.
 		return func(session.Span) <-chan struct{} { return nil }
 	}

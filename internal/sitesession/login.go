@@ -50,6 +50,9 @@ func (s *Site) Identify(ctx context.Context, response http.Header) error {
 	if err != nil {
 		return err
 	}
+	if s.Address.Route != "" && s.Address.User == "" && json.Unmarshal([]byte(user), &s.Address.User) != nil {
+		s.Address.User = user // a number
+	}
 	for _, line := range cookies {
 		response.Add("Set-Cookie", line)
 		renewCookie(s.Header, line)

@@ -42,6 +42,7 @@
 package sitesession
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -71,6 +72,12 @@ type Site struct {
 	Scope    string
 	HasLogin bool
 	Login    Login
+	// Address is that of a named session at the route's session_path, and otherwise zero. It has no User for a guest.
+	Address Address
+	// ID is that of the transcript, once the first node has located the Address.
+	ID string
+	// Inbox means that the session has no backend.
+	Inbox bool
 	// Visitor is whose share of the limits the session takes. Unlike a cookie, a client cannot choose it.
 	Visitor string
 	// Target is the path under /via/ and the query of the request to the backend, and Header holds its end-to-end headers.
@@ -113,6 +120,13 @@ func (s *Site) PeerHeader() http.Header {
 	if s.HasLogin {
 		fields.Set("login", "true")
 	}
+	if s.ID != "" {
+		fields.Set("id", s.ID)
+		fields.Del("route") // v0.12.0 then rejects the handshake, instead of opening another transcript
+	}
+	if s.Inbox {
+		fields.Set("inbox", "true")
+	}
 	if s.Login.Path != "" {
 		fields.Set("login_path", s.Login.Path)
 		fields.Set("login_field", s.Login.Field)
@@ -127,8 +141,10 @@ func (s *Site) PeerHeader() http.Header {
 func FromPeer(h http.Header) *Site {
 	fields, _ := url.ParseQuery(h.Get(siteHeader)) // the caller rejects a Site without a route
 	return &Site{
-		Route: fields.Get("route"), Scope: fields.Get("scope"), HasLogin: fields.Has("login"), Visitor: fields.Get("visitor"),
+		Route: cmp.Or(fields.Get("route"), AddressOf(fields.Get("id")).Route),
+		Scope: fields.Get("scope"), HasLogin: fields.Has("login"), Visitor: fields.Get("visitor"),
 		Target: fields.Get("target"), Login: Login{Path: fields.Get("login_path"), Field: fields.Get("login_field"), User: fields.Get("user")},
+		ID: fields.Get("id"), Inbox: fields.Has("inbox"),
 	}
 }
 
@@ -154,6 +170,9 @@ func IsNamed(params url.Values) bool {
 // StoredID returns the ID of the transcript. It starts with a space, so /websocket rejects it. A name and
 // a secret ID never share a transcript, because only the sockets of a name are checked at the backend.
 func (s *Site) StoredID(params url.Values) string {
+	if s.ID != "" {
+		return s.ID
+	}
 	var browser string
 	if !s.HasLogin { // a site that has forgotten login_path may name its sessions after UUIDs that its users share
 		browser = params.Get("client_key")

@@ -15,7 +15,7 @@ type Request struct {
 	// Headers are sent to the target. They are sorted by name, and each name occurs once.
 	Headers    []Header `cbor:"7,keyasint,omitempty"`
 	Body       []byte   `cbor:"8,keyasint,omitempty"` // byte for byte as sent; empty means no body at all
-	WebhookURL string   `cbor:"9,keyasint"`           // empty if the job has no webhook
+	WebhookURL string   `cbor:"9,keyasint"`           // empty if the job has no webhook; see ToSession
 	// WebhookHeaders are sent with each delivery of the webhook. They are sorted like Headers.
 	WebhookHeaders []Header `cbor:"40,keyasint,omitempty"`
 	// ExecuteBefore is the deadline for sending the request, in Unix ms, or 0 for no deadline.

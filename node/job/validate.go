@@ -41,7 +41,7 @@ func (rules Rules) check(r *Request) error {
 		}
 	}
 	if r.WebhookURL != "" {
-		if err := checkURL("webhook_url", r.WebhookURL, rules.WebhookDomains); err != nil {
+		if err := rules.checkWebhook(r); err != nil {
 			return err
 		}
 	}

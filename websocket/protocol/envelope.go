@@ -37,6 +37,9 @@ type Envelope struct {
 	// messages were trimmed.
 	Oldest Cursor `json:"oldest,omitzero"`
 	Newest Cursor `json:"newest,omitzero"`
+	// Earlier is the number of retained entries before a partial replay, in the status replaying. That status then has
+	// the cursor after which the replay starts as its StreamID.
+	Earlier int64 `json:"earlier,omitempty"`
 	// Code is the backend's HTTP status in backend_refused, and its close code in a loss marker.
 	Code int `json:"code,omitempty"`
 	// Subprotocol is the one that a raw backend has selected, in the status connected.
@@ -140,7 +143,7 @@ func (e *Envelope) AppendJSON(b []byte) []byte {
 	if e.ConnectRPS != 0 {
 		o = append(strconv.AppendFloat(o.name("connect_rps"), e.ConnectRPS, 'g', -1, 64), ',')
 	}
-	o = o.text("epoch", e.Epoch).cursor("oldest", e.Oldest).cursor("newest", e.Newest)
+	o = o.text("epoch", e.Epoch).cursor("oldest", e.Oldest).cursor("newest", e.Newest).integer("earlier", e.Earlier)
 	o = o.integer("code", int64(e.Code)).text("subprotocol", e.Subprotocol)
 	if last := len(o) - 1; o[last] == ',' {
 		o = o[:last]

@@ -20,6 +20,15 @@ const (
 	OnStoreFailureRelay = "relay"
 	// ParamHeartbeat set to "true" asks for messages of TypeHeartbeat.
 	ParamHeartbeat = "heartbeat"
+	// ParamLast is the number of the newest messages that the replay has at most.
+	ParamLast = "last"
+	// ParamFrom is like ParamAfter, but a cursor that the transcript does not cover replays all that is retained.
+	ParamFrom = "from"
+	// ParamUntil is the cursor of the last message to replay. The socket then closes, and connects to no backend.
+	ParamUntil = "until"
+	// ParamBackend set to BackendNone makes the session an inbox, which only servers and jobs write to.
+	ParamBackend = "backend"
+	BackendNone  = "none"
 )
 
 // Headers of the handshakes.
@@ -43,6 +52,13 @@ const (
 
 // UpstreamRaw is the HeaderUpstreamProtocol of a backend that does not speak Subprotocol. See RawPayload.
 const UpstreamRaw = "raw"
+
+// The message_id of an event that a server has appended, or that has a job's outcome, starts with one of these. Such an
+// event has no generation.
+const (
+	PrefixAppend = "append:"
+	PrefixJob    = "job:"
+)
 
 // MaxIDBytes is the longest session_id, message_id or caused_by.
 const MaxIDBytes = 256

@@ -48,7 +48,7 @@ func (k Key) String() string { return hex.EncodeToString(k[:]) }
 type Summary struct {
 	Bounds
 	Key Key
-	// Session is the ID, which Store.Open records. It is empty if only v0.2.0 has opened the transcript, or if an Append started it.
+	// Session is the ID, which Store.Open records. So does an Append without Seen. It is empty if only v0.2.0 has opened the transcript.
 	Session string
 	// Updated is when the transcript started or last grew. It is derived from Expires and the current Retention.
 	Updated, Expires time.Time

@@ -20,6 +20,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -86,7 +87,7 @@ type Entry struct {
 	MessageID  string
 	CausedBy   string
 	Payload    []byte // JSON text; empty for none
-	Generation int64  // of the backend connection; 0 for a command
+	Generation int64  // of the backend connection; 0 for a command and an appended event
 	RecordedAt int64  // Unix milliseconds
 }
 
@@ -100,6 +101,12 @@ func (e *Entry) Answers() [2]string {
 	default:
 		return [2]string{e.CausedBy}
 	}
+}
+
+// Appended reports whether a server or a job has written the entry, and no backend connection.
+func (e *Entry) Appended() bool {
+	prefixed := strings.HasPrefix(e.MessageID, protocol.PrefixAppend) || strings.HasPrefix(e.MessageID, protocol.PrefixJob)
+	return e.Type == protocol.TypeEvent && e.Generation == 0 && prefixed
 }
 
 // Envelope returns the message as it is relayed.
@@ -162,7 +169,8 @@ type State struct {
 
 // Batch is one atomic change to a transcript.
 type Batch struct {
-	// Writer is unique to one socket. A writer has at most one Append in flight.
+	// Writer is unique to one socket. A writer has at most one Append in flight. It may be empty for a batch that
+	// can be applied twice.
 	Writer string
 	// Seen is the newest position that the writer knows. A store that has lost it starts a higher epoch, so that it does not
 	// give a known number to another message.
@@ -178,6 +186,8 @@ type Batch struct {
 	Unique bool
 	// MarkLoss makes a store that has lost Seen, but not the whole transcript, begin the higher epoch with a marker.
 	MarkLoss bool
+	// KeepUntil keeps the transcript from expiring before that Unix millisecond, if the batch records an entry.
+	KeepUntil int64
 }
 
 // Swap replaces a transcript's Connections. If their value is not Old, nothing of the batch is applied.

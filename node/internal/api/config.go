@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/batchapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
@@ -189,6 +190,8 @@ type Config struct {
 	L8 *l8.Receiver
 	// WebSocket serves GET /websocket; nil responds with 404.
 	WebSocket http.Handler
+	// CheckSession returns an error unless a socket could open a session. It is nil with WebSocket.
+	CheckSession func(sitesession.Address) error
 
 	Rules job.Rules
 	// CheckConfined returns an error if a user token may not submit a job, because of where it leads. It may be nil.

@@ -157,7 +157,7 @@ func (h *handler) summaryOf(s job.Snapshot) summary {
 	r := &s.Job.Request
 	v := summary{
 		JobID: s.Job.ID.String(), Status: s.State.Phase(), UserID: r.UserID, URL: job.RedactURL(r.URL), PoolID: r.PoolID,
-		Method: r.Method, WebhookURL: job.RedactURL(r.WebhookURL), CreatedAt: s.Job.CreatedAt, ExecuteBefore: r.ExecuteBefore,
+		Method: r.Method, WebhookURL: r.ShownWebhookURL(), CreatedAt: s.Job.CreatedAt, ExecuteBefore: r.ExecuteBefore,
 		MaxRetries: r.MaxRetries, WebhookMaxRetries: r.WebhookMaxRetries, Cost: r.Cost, Reason: s.State.Reason, ExecuteAfter: r.ExecuteAfter,
 		Webhook: webhookView{
 			State: s.Webhook.Phase(), Attempts: s.Webhook.Attempts, LastStatus: s.Webhook.LastStatus,

@@ -137,6 +137,9 @@ func (h *handler) submission(w http.ResponseWriter, r *http.Request, body *[]byt
 		return s, err
 	}
 	s.Request, err = draft.Request(h.Rules)
+	if err == nil && s.Request.ToSession() {
+		err = h.checkSession(s.Request, auth.Confined(r))
+	}
 	if err == nil && auth.Confined(r) {
 		err = h.confineJob(s.Request)
 	}

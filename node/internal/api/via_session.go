@@ -36,6 +36,9 @@ func (h *handler) viaSession(w http.ResponseWriter, r *http.Request, route *rout
 	site := &sitesession.Site{Route: route.Name, Target: target.RequestURI(), Header: siteHeader(r.Header), Visitor: route.VisitorOf(r, tokenUser)}
 	if sitesession.IsNamed(params) {
 		site.Login = sitesession.Login{Path: route.LoginPath, Field: route.LoginField}
+		var atPath bool
+		site.Address, atPath = route.SessionAddress(r, params.Get(protocol.ParamSessionID), tokenUser)
+		site.Inbox = atPath && route.SessionBackend == protocol.BackendNone
 	}
 	site.Scope, site.HasLogin = route.SessionScope(r, site, tokenUser)
 	site.Header.Set("X-Aqueduct-User-ID", q.UserID)

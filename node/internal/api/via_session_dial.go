@@ -28,6 +28,8 @@ func (h *handler) routeDialer(site *sitesession.Site) func(ctx context.Context, 
 			target, send = site.Target, h.connectSession
 			delete(r.Header, "User-Agent")
 			maps.Copy(r.Header, site.Header)
+		} else if host := site.Address.Host; host != "" && r.Header["X-Forwarded-Host"] != nil {
+			forwarded.SetHost(r.Header, host) // the login is then one at the session's host, whichever header the site reads
 		}
 		r.Host = forwarded.ClientIn(r.Header).Host
 		var err error

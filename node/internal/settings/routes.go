@@ -19,31 +19,33 @@ import (
 
 // routeBlock is one entry under routes in the YAML file.
 type routeBlock struct {
-	URL          string               `yaml:"url"`
-	URLs         []string             `yaml:"urls"`
-	Backends     []backendBlock       `yaml:"backends"`
-	Pool         string               `yaml:"pool"`
-	MaxWait      *int64               `yaml:"max_wait"`
-	MaxBody      *int64               `yaml:"max_body"`
-	ResumeFor    int64                `yaml:"resume_for"`
-	Batches      string               `yaml:"batches"`
-	IsolateUsers *bool                `yaml:"isolate_users"`
-	Users        map[string]userBlock `yaml:"users"`
-	Listen       string               `yaml:"listen"`
-	Proxies      []string             `yaml:"trusted_proxies"`
-	UserHeader   string               `yaml:"user_header"`
-	Anonymous    bool                 `yaml:"anonymous"`
-	API          string               `yaml:"api"`
-	HealthPath   string               `yaml:"health_path"`
-	Sticky       bool                 `yaml:"sticky"`
-	Replay       bool                 `yaml:"replay"`
-	LoginCookie  string               `yaml:"login_cookie"`
-	LoginPath    string               `yaml:"login_path"`
-	LoginField   string               `yaml:"login_field"`
-	CAFile       string               `yaml:"ca_file"`
-	ServerName   string               `yaml:"server_name"`
-	apiKeyBlock  `yaml:",inline"`
-	block        `yaml:",inline"`
+	URL            string               `yaml:"url"`
+	URLs           []string             `yaml:"urls"`
+	Backends       []backendBlock       `yaml:"backends"`
+	Pool           string               `yaml:"pool"`
+	MaxWait        *int64               `yaml:"max_wait"`
+	MaxBody        *int64               `yaml:"max_body"`
+	ResumeFor      int64                `yaml:"resume_for"`
+	Batches        string               `yaml:"batches"`
+	IsolateUsers   *bool                `yaml:"isolate_users"`
+	Users          map[string]userBlock `yaml:"users"`
+	Listen         string               `yaml:"listen"`
+	Proxies        []string             `yaml:"trusted_proxies"`
+	UserHeader     string               `yaml:"user_header"`
+	Anonymous      bool                 `yaml:"anonymous"`
+	API            string               `yaml:"api"`
+	HealthPath     string               `yaml:"health_path"`
+	Sticky         bool                 `yaml:"sticky"`
+	Replay         bool                 `yaml:"replay"`
+	LoginCookie    string               `yaml:"login_cookie"`
+	LoginPath      string               `yaml:"login_path"`
+	LoginField     string               `yaml:"login_field"`
+	SessionPath    string               `yaml:"session_path"`
+	SessionBackend string               `yaml:"session_backend"`
+	CAFile         string               `yaml:"ca_file"`
+	ServerName     string               `yaml:"server_name"`
+	apiKeyBlock    `yaml:",inline"`
+	block          `yaml:",inline"`
 }
 
 // routeKeys are the keys of routeBlock that a block does not have, in the order in which error messages list them.
@@ -69,6 +71,8 @@ var routeKeys = []key{
 	{"login_cookie", loginCookieRule, "", nil},
 	{"login_path", loginPathRule, "", nil},
 	{"login_field", loginFieldRule, "", nil},
+	{"session_path", sessionPathRule, "", nil},
+	{"session_backend", sessionBackendRule, "", normalizeWord},
 	{"ca_file", caFileRule, "", nil},
 	{"server_name", serverNameRule, "", nil},
 	{"api_key_env", apiKeyEnvRule, "", nil},
@@ -118,6 +122,8 @@ func (f *File) setRoutes(d document, r *Report) {
 		route.HealthPath, route.Sticky = b.HealthPath, b.Sticky
 		route.Replay, route.LoginCookie = b.Replay, strings.TrimSpace(b.LoginCookie)
 		route.LoginPath, route.LoginField = b.LoginPath, b.LoginField
+		route.SessionPath = b.SessionPath
+		route.SessionBackend = b.SessionBackend
 		route.CA, route.ServerName = f.readCA(b.CAFile, path+".ca_file", r), strings.TrimSpace(b.ServerName)
 		if b.URLs != nil && (len(b.URLs) == 0 || len(strings.Fields(route.URLs)) != len(b.URLs)) {
 			r.Reject(path+".urls", routeURLsRule, RedactURL(route.URLs))

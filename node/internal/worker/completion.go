@@ -161,7 +161,7 @@ func (e *Ending) End(ctx context.Context, f Final) error {
 		return nil
 	}
 	last, encoded := e.terminalEvent(ctx, s, f.Payload)
-	if f.Unconfirmed || void || f.SkipWebhook {
+	if f.Unconfirmed || void || f.SkipWebhook || f.Job.Request.ToSession() {
 		e.Listeners.Publish(f.Job.ID, last)
 		encoded.Release()
 		return nil

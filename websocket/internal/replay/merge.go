@@ -36,6 +36,7 @@ type Merge struct {
 	tail    protocol.Cursor // the last entry accepted
 	newest  uint64          // the highest number known in tail's epoch
 	stale   bool            // the store may hold entries beyond newest
+	bounded bool            // newest does not grow
 	entries []transcript.Entry
 	bytes   int
 	notices []notice
@@ -68,6 +69,16 @@ func New(after protocol.Cursor, bounds transcript.Bounds, limit int) *Merge {
 	m.Notify(epochStatus(protocol.StateReplayComplete, bounds))
 	return m
 }
+
+// ReportStart adds to the status replaying where the replay starts. It must directly follow New.
+func (m *Merge) ReportStart() {
+	replaying := &m.notices[0].message
+	replaying.StreamID = m.tail
+	replaying.Earlier = int64(max(m.tail.Seq+1, m.current.Oldest) - m.current.Oldest)
+}
+
+// EndAtReplay makes the merge ignore the entries after those that New was given.
+func (m *Merge) EndAtReplay() { m.bounded = true }
 
 func epochStatus(state protocol.State, b transcript.Bounds) protocol.Envelope {
 	return protocol.Envelope{Type: protocol.TypeStatus, State: state, Epoch: strconv.FormatUint(b.Epoch, 10)}
@@ -125,7 +136,7 @@ func (m *Merge) Live(bounds transcript.Bounds, entries []transcript.Entry) error
 
 // Request returns the read to make when Next has nothing, if one is needed. Its result goes to Page.
 func (m *Merge) Request() (Request, bool) {
-	needed := m.stale || m.tail.Seq < m.newest
+	needed := m.stale && !m.bounded || m.tail.Seq < m.newest
 	m.stale = false
 	return Request{m.tail, m.newest}, needed
 }
@@ -137,7 +148,7 @@ func (m *Merge) Page(r Request, page transcript.Page) error {
 	}
 	m.accept(page.Entries)
 	switch {
-	case m.tail != r.After:
+	case m.tail != r.After, m.bounded && m.Complete():
 		return nil
 	case page.Epoch == m.tail.Epoch && m.tail.Seq < page.Newest:
 		return ErrTrimmed
@@ -161,7 +172,7 @@ func (m *Merge) observe(b transcript.Bounds) error {
 		if known := b.At(min(m.newest, b.Newest)); b.StreamID(known) != m.current.StreamID(known) {
 			return ErrLost // the store went back in time, and another writer has reused the position
 		}
-		if b.Newest > m.newest {
+		if b.Newest > m.newest && !m.bounded {
 			m.newest, m.current = b.Newest, b
 		}
 	}
@@ -174,7 +185,7 @@ func (m *Merge) observe(b transcript.Bounds) error {
 func (m *Merge) accept(entries []transcript.Entry) {
 	for i := range entries {
 		e := &entries[i]
-		if e.Cursor.Epoch != m.tail.Epoch || e.Cursor.Seq != m.tail.Seq+1 {
+		if e.Cursor.Epoch != m.tail.Epoch || e.Cursor.Seq != m.tail.Seq+1 || m.bounded && m.Complete() {
 			continue
 		}
 		m.tail = e.Cursor

@@ -38,7 +38,7 @@ type client struct {
 }
 
 // Start begins to read from conn, and prepares the replay after a cursor. onLeft is called if the session outlives the socket.
-func (c *client) Start(conn *socket.Conn, after protocol.Cursor, bounds transcript.Bounds, onLeft func()) {
+func (c *client) Start(conn *socket.Conn, after protocol.Cursor, bounds transcript.Bounds, partial bool, onLeft func()) {
 	c.conn, c.onLeft = conn, onLeft
 	if c.site.Confirms {
 		c.departure = neverResumes
@@ -48,6 +48,9 @@ func (c *client) Start(conn *socket.Conn, after protocol.Cursor, bounds transcri
 		c.merge = new(replay.Merge)
 	} else {
 		c.merge = replay.New(after, bounds, maxQueueBytes)
+		if partial {
+			c.merge.ReportStart()
+		}
 	}
 	c.merge.Commands = c.site.Commands
 	c.largePages = bounds.Newest > after.Seq
@@ -91,6 +94,8 @@ func (c *client) onMessage(kind websocket.MessageType, data []byte) {
 	case c.life.Ending() || c.left: // the client gets no command_recorded, so it sends the command again on its next socket
 	case err != nil:
 		c.reject(e.MessageID, protocol.ReasonInvalidMessage, err.Error())
+	case c.readOnly:
+		c.reject(e.MessageID, protocol.ReasonInvalidMessage, "the socket has no backend, so it takes no commands")
 	case e.Type == protocol.TypeRelay && !c.bypass.Active():
 		c.reject(e.MessageID, protocol.ReasonInvalidMessage, `type must be "command" while the socket is recorded, got "relay"`)
 	case c.draining && !c.bypass.Active() && !c.site.OneConnection: // see Drain

@@ -135,14 +135,14 @@ func (c *client) catchUp() bool {
 		c.recorder.Fail(err)
 		return false
 	}
-	if c.tracker.EndIfReplaced(page.Connections) {
+	if c.tracker.EndIfReplaced(page.Connections) || c.endIfOtherHost(page.Connections) {
 		return false
 	}
 	c.largePages = sizeOf(page.Entries) > budget.FreeBytes
 	if !c.left {
 		c.dropOnGap(c.merge.Page(request, page))
 	}
-	if c.tracker.Differs(page.Connections) {
+	if c.tracker.Differs(page.Connections) && !c.readOnly {
 		c.recorder.Sync() // a page may be older than the last receipt, so it is only a hint
 	}
 	return true

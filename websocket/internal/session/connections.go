@@ -46,6 +46,8 @@ type connections struct {
 	Joins joins `json:"joins,omitzero"`
 
 	Owner Owner `json:"owner,omitzero"`
+	// Host is the first host that has used a site's session at its session_path.
+	Host string `json:"host,omitempty"`
 
 	markers     []transcript.Entry // recorded atomically with the change
 	dropsQueued bool               // the change claims the queued commands, and nobody forwards them

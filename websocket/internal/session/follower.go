@@ -150,7 +150,7 @@ func (f *follower) takeOver(term, answered int) {
 		c.markLost()
 		*c = connections{
 			Open: map[string]bool{}, Holder: f.writer, Term: term + 1, Asked: c.Asked, Answered: c.Asked, markers: c.markers,
-			Span: c.Span, BeforeSpan: c.BeforeSpan, Owner: c.Owner,
+			Span: c.Span, BeforeSpan: c.BeforeSpan, Owner: c.Owner, Host: c.Host,
 		}
 	})
 }

@@ -159,7 +159,7 @@ func (r *recorder) LastEventIDUpTo(end protocol.Cursor) (string, error) {
 	return r.lastID, err
 }
 
-// findLastID searches the transcript backwards, in growing steps, for the last ack or event. It blocks.
+// findLastID searches the transcript backwards, in growing steps, for the backend's last ack or event. It blocks.
 func (r *recorder) findLastID(end protocol.Cursor) error {
 	for step := uint64(4); end.Seq > 0; step = min(4*step, 256) {
 		start := protocol.Cursor{Epoch: end.Epoch, Seq: end.Seq - min(step, end.Seq)}
@@ -171,7 +171,7 @@ func (r *recorder) findLastID(end protocol.Cursor) error {
 			}
 			for _, e := range page.Entries {
 				at = e.Cursor
-				if e.Direction == transcript.FromBackend && e.Type != protocol.TypeLoss {
+				if e.Direction == transcript.FromBackend && e.Type != protocol.TypeLoss && !e.Appended() {
 					r.lastID, found = e.MessageID, true
 				}
 			}

@@ -58,6 +58,8 @@ type Session struct {
 	OnClientLeft func()
 	// Returning means that the client has had an earlier socket. It must be set before Start.
 	Returning bool
+	// Partial means that the client has asked for a part of the history. It must be set before Start.
+	Partial bool
 	// OnUnrecorded, if set before Start, lets the session continue without the store. It must not block, and returns a channel that
 	// is closed once MarkSpan has succeeded.
 	OnUnrecorded func(Span) (marked <-chan struct{})
@@ -133,7 +135,7 @@ func (s *Session) Start(conn *socket.Conn, after protocol.Cursor, state transcri
 	})
 	s.recorder.Start(state)
 	s.tracker.Start(state.Connections)
-	s.client.Start(conn, after, state.Bounds, s.OnClientLeft)
+	s.client.Start(conn, after, state.Bounds, s.Partial, s.OnClientLeft)
 	s.bypass.Allow(s.OnUnrecorded, s.Returning)
 	if state.Bounds == (transcript.Bounds{}) {
 		s.bypass.Start(after)

@@ -93,6 +93,7 @@ type env struct {
 	raw         bool
 	site        Site
 	adopted     atomic.Pointer[dialed] // see Session.Adopt
+	readOnly    bool                   // see Session.StartReading
 	followsOnly bool                   // see Session.FollowsOnly
 	mon         monitor
 	bypass      *bypass

@@ -31,6 +31,10 @@ func (t *txn) append(s sessionKey, b transcript.Batch) (r transcript.Receipt, er
 			return r, err
 		}
 	}
+	if h.Newest > before.Newest {
+		h.KeepUntil = max(h.KeepUntil, uint64(max(b.KeepUntil, 0)))
+		t.extend(&h)
+	}
 	h.Pin = h.Pin.after(b.Writer, r.Claimed, t.now)
 	if b.Claim {
 		h.Queued = 0

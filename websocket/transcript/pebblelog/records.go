@@ -55,12 +55,14 @@ type head struct {
 	// Bytes is the stored size of the entries, except those of earlier releases.
 	Bytes int64 `cbor:"9,keyasint,omitempty"`
 	Pin   pin   `cbor:"10,keyasint,omitzero"`
-	// Renewed is how many milliseconds renewals have added to Expires since the last entry.
+	// Renewed is how many milliseconds renewals and KeepUntil have added to Expires since the last entry.
 	Renewed int64 `cbor:"11,keyasint,omitempty"`
 	Move    move  `cbor:"12,keyasint,omitzero"`
 	// Markers counts the loss markers, and Quiet is the milliseconds from the last other entry to the last marker after it.
 	Markers uint64 `cbor:"13,keyasint,omitempty"`
 	Quiet   int64  `cbor:"14,keyasint,omitempty"`
+	// KeepUntil is the earliest expiry, in Unix milliseconds.
+	KeepUntil uint64 `cbor:"15,keyasint,omitempty"`
 	// History is that of the database which wrote the last entry, or started the transcript.
 	History uint64 `cbor:"20,keyasint,omitempty"`
 	Jumps   string `cbor:"21,keyasint,omitempty"`

@@ -57,7 +57,13 @@ func (t *txn) renew(s sessionKey) error {
 	if err := t.get(s.prefix(kindHead), &h); err != nil || h.Expires <= milliseconds(t.now) {
 		return err
 	}
-	h.Renewed += int64(t.expires()) - int64(h.Expires)
-	h.Expires = t.expires()
+	t.extend(&h)
 	return t.set(s.prefix(kindHead), &h)
+}
+
+// extend restarts the TTL.
+func (t *txn) extend(h *head) {
+	expires := max(t.expires(), h.KeepUntil)
+	h.Renewed += int64(expires) - int64(h.Expires)
+	h.Expires = expires
 }

@@ -136,6 +136,9 @@ func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) 
 	}
 	return call(ctx, s, session, func(t *txn, key sessionKey) (transcript.Receipt, error) {
 		r, err := t.append(key, b)
+		if err == nil && b.Seen.IsZero() && r.Newest <= uint64(len(b.Entries)) {
+			err = t.saveID(key, session)
+		}
 		if b.Signals() || len(r.Claimed) > 0 {
 			s.notify(transcript.Key(key), b.Writer) // A watcher's Read queues behind this batch, so it is safe to wake it before the commit.
 		}

@@ -30,12 +30,17 @@ var ErrAbsent = errors.New("may have the session's transcript, but is unavailabl
 // ErrDead is an ErrAbsent for nodes whose processes are known to have ended. Their backend connections have ended too.
 var ErrDead = fmt.Errorf("%w", ErrAbsent)
 
-// Store is a transcript store whose transcripts can move.
-type Store interface {
+// Finder is a transcript store that other nodes search.
+type Finder interface {
 	// Find returns the copies that the store has of these transcripts, or has given away.
 	Find(ctx context.Context, keys []transcript.Key) ([]Copy, error)
-	// List returns all unexpired transcripts, in the order of their keys.
+	// List returns all unexpired transcripts. A Store returns them in the order of their keys.
 	List(ctx context.Context) ([]Copy, error)
+}
+
+// Store is a transcript store whose transcripts can move.
+type Store interface {
+	Finder
 	// Offer marks and reads the first transcripts of a list, and returns the rest. It skips those that are in use or offered to
 	// another node. If the last part is not complete, the rest begins with its continuation.
 	Offer(ctx context.Context, to string, list []Position) (parts []Part, rest []Position, err error)
@@ -76,6 +81,8 @@ type Copy struct {
 	Moving bool
 	// Left means that the node only remembers having given the transcript away.
 	Left bool
+	// Current means that the node, and any that has relayed its answer, runs a later release than v0.12.0.
+	Current bool
 
 	// Only List sets these.
 	Session   string `cbor:"-"`

@@ -115,16 +115,21 @@ func (s *Store) send(ctx context.Context, w *writer, c call, entries int, ifRout
 func (s *Store) appendCall(w *writer, a *pending, at time.Time) (call, error) {
 	r, now := s.cfg.Retention, decimal(at.UnixMilli())
 	var flags []byte
-	for i, set := range [...]bool{a.Claim, a.Unique, a.MarkLoss, a.Swap != nil, a.Signals()} {
+	for i, set := range [...]bool{a.Claim, a.Unique, a.MarkLoss, a.Swap != nil, a.Signals(), a.Writer != ""} {
 		if set {
-			flags = append(flags, "cumws"[i])
+			flags = append(flags, "cumwsr"[i])
 		}
 	}
 	swap, err := w.cipher.swapArgs(w.session, a.Swap)
-	args := append(make([]string, 0, 16+len(a.Reported)+7*len(a.Entries)),
+	var id string
+	if err == nil && a.Seen.IsZero() {
+		id, err = w.cipher.seal(fieldSession, []byte(w.session))
+	}
+	args := append(make([]string, 0, 18+len(a.Reported)+7*len(a.Entries)),
 		a.number, now, decimal(r.TTL.Milliseconds()), decimal(a.keepReceipt.Milliseconds()),
 		strconv.Itoa(r.MaxEntries), decimal(cmp.Or(r.MaxBytes, unlimited)), unsigned(a.Seen.Epoch), unsigned(a.Seen.Seq), string(flags),
-		w.channel, s.keyIDs, swap[0], swap[1], swap[2], now, strconv.Itoa(len(a.Reported)))
+		w.channel, s.keyIDs, swap[0], swap[1], swap[2], now, strconv.Itoa(len(a.Reported)),
+		id, decimal(max(a.KeepUntil-at.UnixMilli(), 0)))
 	args = append(args, a.Reported...)
 	for i := range a.Entries {
 		args = a.appendEntry(args, i)

@@ -1,6 +1,6 @@
 -- KEYS[6] holds the number and the reply of the writer's last append, so that a retry records nothing twice.
 -- They are followed by Valkey's maxmemory and the time at which INFO found half of it free, or 0. routine.lua leaves only the number.
--- ARGV: the sixteen values below, the reported IDs, and seven fields for each entry.
+-- ARGV: the eighteen values below, the reported IDs, and seven fields for each entry.
 -- Returns {bounds, {number, kind} for each entry, the claimed commands, connections, state, the size limit, 1 if memory is short,
 -- the permit for routine.lua or 0}, or {} if routine.lua has recorded the batch.
 -- State is 0, 1 if earlier commands are still queued, 2 after a conflict, or 3 if there is no room for the entries.
@@ -9,8 +9,9 @@ local number, now, ttl, receipt_ttl = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV
 local max_entries, max_bytes = tonumber(ARGV[5]), tonumber(ARGV[6])
 local seen_epoch, seen_seq, flags, channel, key_ids = tonumber(ARGV[7]), tonumber(ARGV[8]), ARGV[9], ARGV[10], ARGV[11]
 local swap_salt, swap_old, swap_new, sent_at = ARGV[12], ARGV[13], ARGV[14], tonumber(ARGV[15])
-local first_reported, first_entry = 17, 17 + tonumber(ARGV[16])
--- The flags: c claim, u unique, m mark a loss, w swap, s signal.
+local session, keep_ms = ARGV[17], tonumber(ARGV[18])
+local first_reported, first_entry = 19, 19 + tonumber(ARGV[16])
+-- The flags: c claim, u unique, m mark a loss, w swap, s signal, r leave a receipt.
 local function flag(letter)
   return string.find(flags, letter, 1, true) ~= nil
 end
@@ -58,6 +59,9 @@ if lost then
 end
 head = head or start(math.max(now, last_epoch + 1, seen_epoch + 1), ttl)
 encrypt(head, key_ids)
+if session ~= '' and head.newest == 0 then
+  save_id(session)
+end
 weigh(head)
 -- A writer reads the commands that it has claimed before it appends again.
 if head.pin and (head.pin_writer == KEYS[6] or now >= head.pin_until) then
@@ -100,8 +104,9 @@ limit = math.max(1, math.floor(tight and math.min(limit, (max * 7 / 8 - used) / 
 -- finish leaves a receipt even if nothing was applied, so that a delayed copy has the same result.
 local function finish(state, outcomes, claimed, permit)
   local reply = {bounds(head), outcomes, claimed, head.connections, state, limit, used > max / 2 and 1 or 0, permit or 0}
-  -- A full Valkey rejects this only if the script has written nothing.
-  redis.pcall('SET', KEYS[6], cmsgpack.pack(number, reply, max, half_free_at), 'PX', receipt_ttl + clock_lead)
+  if flag('r') then -- a full Valkey rejects this only if the script has written nothing
+    redis.pcall('SET', KEYS[6], cmsgpack.pack(number, reply, max, half_free_at), 'PX', receipt_ttl + clock_lead)
+  end
   if state >= 2 then -- a delayed routine.lua must not record what the writer will send again
     redis.call('HDEL', meta, 'permit')
   end
@@ -229,7 +234,10 @@ if head.bytes > limit or head.newest + 1 - oldest > most_entries then
   make_room(limit - math.min(limit / 8, 2^16), newest_before + 1, math.huge)
   oldest = bounds(head)[2]
 end
-extend(ttl)
+if keep_ms > tonumber(ttl) then
+  redis.call('HSET', meta, 'kept', '')
+end
+extend(math.max(keep_ms, tonumber(ttl)))
 if not claim or #claimed > 0 or used > max / 2 then
   return finish(waiting and 1 or 0, outcomes, claimed)
 end

@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"github.com/valkey-io/valkey-go"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
 
 //go:embed stat.lua
@@ -25,6 +27,9 @@ const (
 	maxScans     = 32
 	maxScanCount = 1024
 )
+
+// maxStats is how many transcripts are described at once. The appends on the connection wait behind them.
+const maxStats = 32
 
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
@@ -38,9 +43,12 @@ func (s *Store) Stat(ctx context.Context, key transcript.Key) (transcript.Summar
 		return transcript.Summary{}, nil
 	}
 	var d decoder
-	reply = d.exactly(5, reply)
+	reply = d.exactly(6, reply)
 	expires := time.Now().Add(time.Duration(d.number(reply[3])) * time.Millisecond)
 	updated := expires.Add(-s.cfg.Retention.TTL - time.Duration(d.number(reply[4]))*time.Millisecond)
+	if recorded := d.number(reply[5]); recorded != 0 {
+		updated = time.UnixMilli(int64(recorded))
+	}
 	summary := transcript.Summary{
 		Bounds: d.bounds(reply[0]), Key: key, Session: d.text(reply[1]), Updated: updated, Expires: expires,
 	}
@@ -75,19 +83,54 @@ func (s *Store) List(ctx context.Context, cursor string, limit int) (page []tran
 	if err != nil {
 		return nil, "", fmt.Errorf("list transcripts: %w", err)
 	}
-	for _, key := range found.keys { // one at a time, so that the appends on this connection do not wait behind a whole page
-		summary, err := s.Stat(ctx, key)
-		if err != nil {
-			return nil, "", err
-		}
-		if summary.Epoch != 0 {
-			page = append(page, summary)
-		}
-	}
 	if !found.done {
 		next = unsigned(found.next.cursor) + "-" + found.next.server
 	}
-	return page, next, nil
+	page, err = s.statAll(ctx, found.keys)
+	return page, next, err
+}
+
+// statAll describes those of some transcripts that exist.
+func (s *Store) statAll(ctx context.Context, keys []transcript.Key) ([]transcript.Summary, error) {
+	all := make([]transcript.Summary, len(keys))
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxStats)
+	for i, key := range keys {
+		group.Go(func() (err error) {
+			all[i], err = s.Stat(ctx, key)
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(all, func(t transcript.Summary) bool { return t.Epoch == 0 }), nil
+}
+
+// Finder returns the operations with which a node finds transcripts for other regions. Other programs cannot use them.
+func (s *Store) Finder() transcriptmove.Finder { return finder{s} }
+
+type finder struct{ store *Store }
+
+// Find implements transcriptmove.Finder.
+func (f finder) Find(ctx context.Context, keys []transcript.Key) (copies []transcriptmove.Copy, _ error) {
+	found, err := f.store.statAll(ctx, keys)
+	for _, t := range found {
+		version := transcriptmove.Version{Epoch: t.Epoch, Updated: t.Updated.UnixMilli(), HasMessages: t.Newest > 0}
+		copies = append(copies, transcriptmove.Copy{Version: version, Key: t.Key})
+	}
+	return copies, err
+}
+
+// List implements transcriptmove.Finder. It sets only the keys.
+func (f finder) List(ctx context.Context) (all []transcriptmove.Copy, err error) {
+	for page := (scanned{}); !page.done && err == nil; {
+		page, err = f.store.scanPage(ctx, page.next, maxScans*maxScanCount)
+		for _, key := range page.keys {
+			all = append(all, transcriptmove.Copy{Key: key})
+		}
+	}
+	return all, err
 }
 
 // position is a SCAN cursor on a server. The zero position is the start.

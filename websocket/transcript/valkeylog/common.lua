@@ -13,6 +13,7 @@
 --            keys                         the IDs of the encryption keys that a writer must have
 --            renewed, renewed_at          the milliseconds that renewals have added to the TTL, and the cursor at which they did
 --            history, jumps, history_epoch  history() at the last entry, Bounds.Jumps, and their epoch. Earlier releases omit them
+--            kept                         exists once Batch.KeepUntil has lengthened the TTL, which then never shrinks
 --            permit                       exists while routine.lua may run
 -- KEYS[3]  a sorted set of command IDs, scored with the sequence number, which is negative until the command is settled.
 --          An entry of a Unique batch is a settled member too, with the byte 255 and its type before its ID.
@@ -75,6 +76,9 @@ end
 
 -- extend makes all keys of the transcript expire together.
 local function extend(ttl)
+  if redis.call('HEXISTS', meta, 'kept') == 1 then
+    ttl = math.max(tonumber(ttl), redis.call('PTTL', meta))
+  end
   for _, key in ipairs({stream, meta, commands, encrypted and KEYS[1] or nil}) do
     redis.call('PEXPIRE', key, ttl)
   end
@@ -127,6 +131,16 @@ local function encrypt(head, key_ids)
   encrypted, stream, meta, head.keys = true, KEYS[4], KEYS[5], string.match(key_ids, '%x+')
   redis.call('HSET', meta, 'keys', head.keys)
   redis.call('SET', KEYS[1], placeholder, 'PX', math.max(1, redis.call('PTTL', meta)))
+end
+
+-- save_id records the session's ID, which the caller has encrypted if it has a key.
+local function save_id(session)
+  if encrypted then -- each time, so that the ID follows a change of keys
+    redis.call('HDEL', meta, 'session')
+    redis.pcall('HSET', meta, 'encrypted_session', session)
+  elseif redis.call('HEXISTS', meta, 'session') == 0 then
+    redis.pcall('HSET', meta, 'session', session) -- a full Valkey must still replay
+  end
 end
 
 -- bounds relies on the numbers having no holes.

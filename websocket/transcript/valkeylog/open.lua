@@ -14,10 +14,5 @@ if not head then
   head = start(math.max(tonumber(ARGV[1]), last_epoch + 1), ARGV[2])
 end
 encrypt(head, key_ids)
-if encrypted then -- each time, so that the ID follows a change of keys
-  redis.call('HDEL', meta, 'session')
-  redis.pcall('HSET', meta, 'encrypted_session', session)
-elseif redis.call('HEXISTS', meta, 'session') == 0 then
-  redis.pcall('HSET', meta, 'session', session) -- a full Valkey must still replay
-end
+save_id(session)
 return {bounds(head), #unsettled(head.claimed, head.newest), unsettled(0, head.claimed), head.connections}

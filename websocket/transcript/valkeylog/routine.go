@@ -36,7 +36,7 @@ func (p *permit) covers(b *transcript.Batch, failedAt time.Time) bool {
 	valid := time.Now().Before(p.until) && p.from.After(failedAt)
 	swaps := b.Swap != nil && (b.Swap.Old != r.Connections || b.Swap.New != r.Connections)
 	fits := len(b.Entries) > 0 && r.Newest+uint64(len(b.Entries)) <= p.lastSeq
-	return valid && fits && b.Claim && !swaps && b.Seen == r.At(r.Newest)
+	return valid && fits && b.Claim && !swaps && b.KeepUntil == 0 && b.Seen == r.At(r.Newest)
 }
 
 // routineCall returns the call of routine.lua for a batch, and the permit after it. It returns false if the batch needs append.lua.

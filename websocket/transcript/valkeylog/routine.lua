@@ -27,7 +27,7 @@ if first_settled > first_new then
   call('ZADD', commands, unpack(ARGV, first_new, first_settled - 1))
 end
 if index_ttl ~= '' then
-  call('PEXPIRE', commands, index_ttl)
+  call('PEXPIRE', commands, math.max(index_ttl + 0, call('PTTL', meta)))
 end
 for i = first_settled, first_entry - 1 do
   local score = call('ZSCORE', commands, ARGV[i])

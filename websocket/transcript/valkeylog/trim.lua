@@ -40,9 +40,9 @@ end
 
 -- forget drops the IDs of trimmed entries. A queued command stays known, so that it is reported and not forgotten.
 local function forget(head, oldest, max_entries)
-  local upto = math.min(oldest - 1, head.claimed, head.newest - math.min(known_ids, max_entries))
+  local upto = math.min(oldest - 1, head.newest - math.min(known_ids, max_entries))
   if upto > 0 then
-    redis.call('ZREMRANGEBYSCORE', commands, -upto, upto)
+    redis.call('ZREMRANGEBYSCORE', commands, 0 - math.min(upto, head.claimed), upto)
   end
 end
 

@@ -5,11 +5,11 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/aquifer-fleet/aquifer/internal/caller"
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
@@ -34,18 +34,6 @@ func Confinement(r *http.Request) http.Header {
 	}
 	return nil
 }
-
-// sessionNamespace starts the ID of every WebSocket session of a user token.
-const sessionNamespace = "user:"
-
-// IsUserSession reports whether a WebSocket session's ID has the SessionPrefix of some user.
-func IsUserSession(id string) bool {
-	rest, found := strings.CutPrefix(id, sessionNamespace)
-	return found && strings.Contains(rest, ":")
-}
-
-// SessionPrefix returns what the IDs of a user's WebSocket sessions start with. No user's prefix starts with another's.
-func SessionPrefix(user string) string { return sessionNamespace + url.QueryEscape(user) + ":" }
 
 // OtherUser returns the message for a field that names another user than the token's.
 func OtherUser(field, user, named string) string {
@@ -120,11 +108,8 @@ func checkNamed(field, user string, values []string) *rejection {
 
 // prefixSession moves a session into the user's namespace. An ID that has the prefix stays, so that a listed ID can be used as it is.
 func prefixSession(params url.Values, user string) *rejection {
-	if params.Has("key") { // a transcript's key is a hash, which does not show the session's user
-		return forbidden("a user token must select a session by session_id, got key")
-	}
-	if id, prefix := params.Get(protocol.ParamSessionID), SessionPrefix(user); id != "" {
-		params.Set(protocol.ParamSessionID, prefix+strings.TrimPrefix(id, prefix))
+	if name := params.Get(protocol.ParamSessionID); name != "" {
+		params.Set(protocol.ParamSessionID, sitesession.Address{User: user, Name: name}.ID())
 	}
 	return nil
 }

@@ -4,31 +4,40 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
+	"maps"
 	"math"
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
-	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
 // exportQuery is a valid request for a transcript.
 type exportQuery struct {
-	session string // empty if the request has only the key
-	key     transcript.Key
-	after   protocol.Cursor // if not zero, it also selects the epoch
-	limit   int             // 0 for none
+	selection
+	after protocol.Cursor // if not zero, it also selects the epoch
+	limit int             // 0 for none
 }
 
-func exportQueryOf(r *http.Request) (q exportQuery, err error) {
-	params, err := paramsOf(r, "session_id", "key", "after", "limit")
+// exportQueryOf also reduces the request's query to what any node can serve without the request's token.
+func (rd *Reader) exportQueryOf(r *http.Request) (q exportQuery, err error) {
+	params, err := paramsOf(r, slices.Concat(selectorParams, []string{"after", "limit"})...)
 	if err != nil {
 		return q, err
 	}
-	q.session = params.Get("session_id")
-	if q.key, err = keyOf(params); err != nil {
+	if q.selection, err = rd.selectionOf(r, params); err != nil {
 		return q, err
 	}
+	maps.DeleteFunc(params, func(name string, _ []string) bool { return name != "key" && slices.Contains(selectorParams, name) })
+	if q.session != "" {
+		params.Set("session_id", q.session)
+	}
+	r.URL.RawQuery = params.Encode()
 	if q.after, err = protocol.ParseCursor(cmp.Or(params.Get("after"), "0-0")); err != nil {
 		return q, fmt.Errorf("after: %w", err)
 	}
@@ -38,13 +47,14 @@ func exportQueryOf(r *http.Request) (q exportQuery, err error) {
 
 // export serves GET /websocket/transcript.
 func (rd *Reader) export(w http.ResponseWriter, r *http.Request) {
-	q, err := exportQueryOf(r)
+	q, err := rd.exportQueryOf(r)
 	if err != nil {
-		httpjson.Error(w, http.StatusBadRequest, err.Error())
+		rejectRequest(w, err)
 		return
 	}
 	var owner string
-	if rd.Peers != nil && q.session != "" {
+	hasPeers := rd.Peers != nil && q.scope != fanout.Node
+	if hasPeers && q.session != "" {
 		owner = rd.Peers.SessionOwnerID(q.session)
 	}
 	// After a change of members, this node may hold an earlier transcript of a session that another member records now.
@@ -67,10 +77,40 @@ func (rd *Reader) export(w http.ResponseWriter, r *http.Request) {
 	case held:
 		found.Session = cmp.Or(found.Session, q.session)
 		rd.writeLines(w, r, found, q)
-	case rd.Peers != nil && !peersFirst && rd.Peers.ToTranscriptHolder(w, r, owner) != 0:
+	case hasPeers && !peersFirst && rd.Peers.ToTranscriptHolder(w, r, owner) != 0:
+	case q.scope == fanout.Fleet && rd.exportFromRegions(w, r):
 	case q.after.IsZero():
 		httpjson.Error(w, http.StatusNotFound, noTranscript)
 	default:
 		httpjson.Error(w, http.StatusNotFound, fmt.Sprintf("the session has no transcript of epoch %d; it may have expired", q.after.Epoch))
 	}
+}
+
+// exportFromRegions relays the first response of another region that is not a 404, or names the regions that have not
+// responded. It returns false if it wrote nothing.
+func (rd *Reader) exportFromRegions(w http.ResponseWriter, r *http.Request) (relayed bool) {
+	var silent []string
+	for _, region := range rd.Fleet.OtherRegions() {
+		call := exchange.Call{Method: http.MethodGet, Path: r.URL.RequestURI()}
+		err := rd.OtherRegions.Do(r.Context(), region, call, func(resp *http.Response) error {
+			if relayed = resp.StatusCode != http.StatusNotFound; relayed {
+				for _, name := range []string{"Content-Type", "X-Content-Type-Options", "Retry-After"} {
+					w.Header()[name] = resp.Header[name]
+				}
+				w.WriteHeader(resp.StatusCode)
+				_, _ = io.Copy(w, resp.Body) // an export that is cut lacks its last line
+			}
+			return nil
+		})
+		if relayed {
+			return true
+		}
+		if err != nil {
+			silent = append(silent, region)
+		}
+	}
+	if len(silent) > 0 {
+		writeTemporary(w, fmt.Errorf("the transcript may be in a region that is unavailable: %s", strings.Join(silent, ", ")))
+	}
+	return len(silent) > 0
 }

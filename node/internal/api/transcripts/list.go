@@ -12,9 +12,8 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/aquifer-fleet/aquifer/internal/caller"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
-	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -40,26 +39,44 @@ type pageFunc func(ctx context.Context, cursor string, limit int) (sessionPage, 
 
 // list serves GET /websocket/sessions.
 func (rd *Reader) list(w http.ResponseWriter, r *http.Request) {
-	read := rd.clusterPage
-	if user := caller.User(r.Context()); user != "" {
-		read = withPrefix(auth.SessionPrefix(user), read)
+	params, err := paramsOf(r, "limit", "cursor", "user_id", "scope")
+	var user string
+	var scope fanout.Scope
+	if err == nil {
+		user, err = userOf(r, params)
 	}
-	rd.writePage(w, r, read)
+	if err == nil {
+		scope, err = scopeOf(r, params, fanout.Region)
+	}
+	switch {
+	case err != nil:
+		rejectRequest(w, err)
+	case user != "":
+		rd.writePage(w, r, params, rd.userPage(user, scope))
+	case scope == fanout.Fleet:
+		rejectRequest(w, errors.New("scope must be node or region without user_id, got fleet"))
+	default:
+		rd.writePage(w, r, params, rd.pagesOf(scope))
+	}
 }
 
 func (rd *Reader) listForPeer(w http.ResponseWriter, r *http.Request) {
-	rd.writePage(w, r, rd.localPage)
+	rd.writePage(w, r, r.URL.Query(), rd.localPage)
 }
 
-// writePage responds with the page that the request's parameters select.
-func (rd *Reader) writePage(w http.ResponseWriter, r *http.Request, read pageFunc) {
-	var limit int
-	params, err := paramsOf(r, "limit", "cursor")
-	if err == nil {
-		limit, err = limitOf(params, maxSessions)
+// pagesOf returns the sessions of this node, or else of its cluster.
+func (rd *Reader) pagesOf(scope fanout.Scope) pageFunc {
+	if scope == fanout.Node {
+		return rd.localPage
 	}
+	return rd.clusterPage
+}
+
+// writePage responds with the page that the parameters select.
+func (rd *Reader) writePage(w http.ResponseWriter, r *http.Request, params url.Values, read pageFunc) {
+	limit, err := limitOf(params, maxSessions)
 	if err != nil {
-		httpjson.Error(w, http.StatusBadRequest, err.Error())
+		rejectRequest(w, err)
 		return
 	}
 	switch page, err := read(r.Context(), params.Get("cursor"), cmp.Or(limit, defaultSessions)); {

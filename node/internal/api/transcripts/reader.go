@@ -1,7 +1,9 @@
-// Package transcripts serves the routes through which an operator or a user lists WebSocket sessions and exports or deletes transcripts.
+// Package transcripts serves the routes through which a server, an operator or a user appends to WebSocket sessions,
+// lists them, and exports or deletes transcripts.
 package transcripts
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,9 +15,17 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/caller"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -37,8 +47,17 @@ type Peers interface {
 type Reader struct {
 	// Catalog is nil if WebSockets are disabled.
 	Catalog transcript.Catalog
-	// Delete deletes a transcript of the Catalog.
-	Delete func(context.Context, transcript.Key) (found bool, _ error)
+	// Server has the Catalog.
+	Server          *websocket.Server
+	MaxMessageBytes int64
+	// CheckSession returns an error unless a socket could open a session.
+	CheckSession func(sitesession.Address) error
+	// PendingJobs counts this node's jobs that are yet to write to a user's sessions.
+	PendingJobs func(ctx context.Context, user string) (int, error)
+	// Fleet reaches all other nodes. Its Regions are those of OtherRegions, which has no Router without regions.
+	Fleet        *fanout.Peers
+	OtherRegions exchange.Regions
+	Region       string
 	// Peers and SelfID are set only if each member has its own Catalog. That Catalog must list in the order of the keys, with
 	// the last key that it examined as its cursor.
 	Peers  Peers
@@ -60,7 +79,10 @@ func (rd *Reader) Routes() []mux.Route {
 	}
 	routes := []mux.Route{
 		route("GET /websocket/sessions", mux.Admin, mux.UserInHandler, rd.list),
-		route("GET /websocket/transcript", mux.Admin, mux.UserSession, rd.export),
+		route("DELETE /websocket/sessions", mux.Admin, mux.NoUser, rd.deleteOfUser),
+		route("POST /websocket/messages", mux.API, mux.UserInHandler, rd.serveAppend),
+		route("POST "+peerUserPath, mux.Peer, mux.NoUser, rd.userForPeer),
+		route("GET /websocket/transcript", mux.Admin, mux.UserInHandler, rd.export),
 		route("DELETE /websocket/transcript", mux.Admin, mux.NoUser, rd.serveDelete),
 	}
 	if rd.Peers != nil {
@@ -75,6 +97,10 @@ func (rd *Reader) Routes() []mux.Route {
 type session struct {
 	Key       string `json:"key"`
 	SessionID string `json:"session_id,omitempty"`
+	UserID    string `json:"user_id,omitempty"`
+	Route     string `json:"route,omitempty"`
+	Host      string `json:"host,omitempty"`
+	Region    string `json:"region,omitempty"`
 	Node      string `json:"node,omitempty"`
 	Epoch     uint64 `json:"epoch,string"`
 	Records   uint64 `json:"records"`
@@ -84,8 +110,10 @@ type session struct {
 }
 
 func (rd *Reader) sessionOf(s transcript.Summary) session {
+	a := sitesession.AddressOf(s.Session)
 	return session{
-		Key: s.Key.String(), SessionID: s.Session, Node: rd.SelfID, Epoch: s.Epoch, Records: s.Newest + 1 - s.Oldest, Trimmed: s.Oldest - 1,
+		SessionID: a.Name, UserID: a.User, Route: a.Route, Host: a.Host, Region: rd.Region,
+		Key: s.Key.String(), Node: rd.SelfID, Epoch: s.Epoch, Records: s.Newest + 1 - s.Oldest, Trimmed: s.Oldest - 1,
 		UpdatedAt: s.Updated.UnixMilli(), ExpiresAt: s.Expires.UnixMilli(),
 	}
 }
@@ -127,16 +155,92 @@ func paramsOf(r *http.Request, known ...string) (url.Values, error) {
 	return params, nil
 }
 
-// keyOf returns the transcript that the parameter session_id or key selects.
-func keyOf(params url.Values) (transcript.Key, error) {
-	id, key := params.Get("session_id"), params.Get("key")
-	switch {
-	case (id == "") == (key == ""):
-		return transcript.Key{}, errors.New("exactly one of session_id and key is required")
-	case key != "":
-		return transcript.ParseKey(key)
+// statusError is a request's fault other than a 400.
+type statusError struct {
+	status int
+	text   string
+}
+
+func (e *statusError) Error() string { return e.text }
+
+func rejectRequest(w http.ResponseWriter, err error) {
+	status := http.StatusBadRequest
+	if other, ok := errors.AsType[*statusError](err); ok {
+		status = other.status
 	}
-	return transcript.KeyOf(id), nil
+	if status == http.StatusServiceUnavailable {
+		w.Header().Set("Retry-After", "1")
+	}
+	httpjson.Error(w, status, err.Error())
+}
+
+// userOf returns the user of the request's token, or else the parameter user_id.
+func userOf(r *http.Request, params url.Values) (string, error) {
+	user, named := caller.User(r.Context()), params.Get("user_id")
+	switch {
+	case params.Has("user_id") && named == "": // a script's unset variable must not select all users
+		return "", errors.New(`user_id must be absent or a user's ID, got ""`)
+	case user != "" && named != "" && named != user:
+		return "", &statusError{http.StatusForbidden, auth.OtherUser("user_id", user, named)}
+	}
+	return cmp.Or(user, named), nil
+}
+
+// addressOf returns the session that the parameters name.
+func (rd *Reader) addressOf(r *http.Request, params url.Values) (a sitesession.Address, err error) {
+	a = sitesession.AddressIn(params.Get("session_id"), params)
+	if a.User, err = userOf(r, params); err != nil {
+		return a, err
+	}
+	return a, rd.CheckSession(a)
+}
+
+// selection is the transcript that a request names.
+type selection struct {
+	session string // empty if the request has only the key
+	key     transcript.Key
+	scope   fanout.Scope
+}
+
+// selectorParams are those of selectionOf.
+var selectorParams = []string{"session_id", "key", "user_id", "route", "host", "scope"}
+
+// selectionOf takes any stored ID as a session_id, unless the request has a user.
+func (rd *Reader) selectionOf(r *http.Request, params url.Values) (s selection, err error) {
+	if s.scope, err = scopeOf(r, params, fanout.Fleet); err != nil {
+		return s, err
+	}
+	s.session = params.Get("session_id")
+	isAddress := caller.User(r.Context()) != "" || params.Has("user_id") || params.Has("route") || params.Has("host")
+	switch key := params.Get("key"); {
+	case params.Has("key") && caller.User(r.Context()) != "": // a key is a hash, which does not show the session's user
+		return s, &statusError{http.StatusForbidden, "a user token must select a session by session_id, got key"}
+	case (s.session == "") == (key == ""):
+		return s, errors.New("exactly one of session_id and key is required")
+	case key != "" && isAddress:
+		return s, errors.New("user_id, route and host require session_id, got key")
+	case key != "":
+		s.key, err = transcript.ParseKey(key)
+		return s, err
+	case isAddress:
+		a, err := rd.addressOf(r, params)
+		if err != nil {
+			return s, err
+		}
+		if s.session, err = rd.Server.Locate(r.Context(), a, false); err != nil {
+			return s, &statusError{http.StatusServiceUnavailable, err.Error()}
+		}
+	}
+	s.key = transcript.KeyOf(s.session)
+	return s, nil
+}
+
+// scopeOf returns the parameter scope. Another node's request does not leave this region.
+func scopeOf(r *http.Request, params url.Values, fallback fanout.Scope) (fanout.Scope, error) {
+	if _, forwarded := cluster.HopOf(r); forwarded || membership.FromPeer(r) {
+		fallback = fanout.Region
+	}
+	return fanout.ParseScope(params.Get("scope"), fallback)
 }
 
 // limitOf returns the parameter limit, or 0 if it is absent.

@@ -2,6 +2,7 @@ package sessions
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -29,10 +30,15 @@ const (
 func (s *Service) Run(ctx context.Context, endSessions func(context.Context)) error {
 	var ending errgroup.Group
 	ending.SetLimit(1)
+	var listing sync.WaitGroup
+	defer listing.Wait()
+	listing.Go(func() { s.keepDirectory(ctx) })
 	var next time.Time
 	for range ctxtime.Rounds(ctx, tick) {
 		s.members.refresh(s.Members.Departures())
 		s.regions.refresh(nil)
+		s.toMembers.refresh(nil)
+		s.toRegions.refresh(nil)
 		drained := s.Regions.DrainedTo() != ""
 		if !drained {
 			s.left.Store(-1)

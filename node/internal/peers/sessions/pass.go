@@ -100,7 +100,8 @@ func (s *Service) receivers() (prefix string, ids []string) {
 	if region := s.Regions.DrainedTo(); region != "" {
 		return region + membership.RegionSeparator, s.regions.search()[region].Receivers
 	}
-	ids = s.members.search().where(func(a answer) bool { return len(a.Receivers) > 0 })
+	// v0.12.0 takes no appends, so it gets transcripts only from a node that stops.
+	ids = s.members.search().where(func(a answer) bool { return len(a.Receivers) > 0 && (a.Current || s.leaving()) })
 	if !s.leaving() {
 		ids = append(ids, s.NodeID)
 	}

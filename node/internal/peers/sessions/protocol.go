@@ -44,6 +44,13 @@ type answer struct {
 	Incomplete bool
 	// Dead means that all of those members are known to be dead.
 	Dead bool
+	// Current is false for v0.12.0, which has none of the fields below.
+	Current bool
+	Intents []intent
+	// Entries are those of a member's directory, or the fates in a region's. Listed are the places whose whole list a
+	// member has.
+	Entries []entry
+	Listed  []string
 
 	silentSince time.Time // zero if it has responded, or is known to have nothing
 	departed    bool      // it is no longer listed
@@ -80,7 +87,14 @@ type moveMessage struct {
 
 // Routes returns the routes between nodes.
 func (s *Service) Routes() []mux.Route {
-	return []mux.Route{peerRoute(searchPath, s.serveSearch), peerRoute(movePath, s.serveMove)}
+	routes := []mux.Route{
+		peerRoute(searchPath, s.serveSearch), peerRoute(changePath, s.serveChange),
+		peerRoute(directoryPath, s.serveDirectory),
+	}
+	if !s.shared() {
+		routes = append(routes, peerRoute(movePath, s.serveMove))
+	}
+	return routes
 }
 
 func peerRoute[M any](path string, serve func(*http.Request, M) (M, error)) mux.Route {
@@ -108,6 +122,10 @@ func (s *Service) serveSearch(r *http.Request, m searchMessage) (response search
 		err = fmt.Errorf("a search must have at most %d keys, got %d", maxKeys, len(m.Keys))
 	case m.Emptied != "" && membership.FromPeer(r):
 		s.members.markEmptied(m.Emptied)
+		s.directory.replace(m.Emptied, nil, time.Now())
+	case m.WholeRegion && s.shared():
+		response.Answer = s.answerForRegion(m.Keys)
+		response.Answer.Copies, err = s.find(r.Context(), m.Keys)
 	case m.WholeRegion:
 		response.Answer, err = s.answerForRegion(m.Keys), s.Members.Settled()
 	default:
@@ -117,14 +135,28 @@ func (s *Service) serveSearch(r *http.Request, m searchMessage) (response search
 }
 
 func (s *Service) answerForNode(ctx context.Context, keys []transcript.Key) (a answer, err error) {
+	a.Current = true
+	a.Intents = s.intents.among(keys)
+	a.Entries, a.Listed = s.directory.find(keys)
+	if s.shared() {
+		return a, nil
+	}
 	records, _ := s.Disk()
 	a.Leaving = s.leaving()
 	a.Records = records && !a.Leaving
 	if s.receives() {
 		a.Receivers = []string{s.NodeID}
 	}
-	a.Copies, err = s.Store.Find(ctx, keys)
+	a.Copies, err = s.find(ctx, keys)
 	return a, err
+}
+
+func (s *Service) find(ctx context.Context, keys []transcript.Key) ([]transcriptmove.Copy, error) {
+	found, err := s.Finder.Find(ctx, keys)
+	for i := range found {
+		found[i].Current = true
+	}
+	return found, err
 }
 
 func (s *Service) answerForRegion(keys []transcript.Key) (total answer) {
@@ -133,6 +165,13 @@ func (s *Service) answerForRegion(keys []transcript.Key) (total answer) {
 		total.Copies = append(total.Copies, a.Copies...)
 		total.Receivers = append(total.Receivers, a.Receivers...)
 		total.Incomplete = total.Incomplete || a.mayHideTranscripts()
+		total.Intents = append(total.Intents, a.Intents...)
+	}
+	total.Current = true
+	for _, key := range keys {
+		if f, _ := fateOf(key, members, nil, false); f != isNew {
+			total.Entries = append(total.Entries, entry{Key: key, Fate: f})
+		}
 	}
 	total.Dead = total.Incomplete && s.absentAreDead(members, nil)
 	return total
@@ -151,9 +190,13 @@ func (s *Service) absentAreDead(members, regions answers) bool {
 	return len(regions.where(func(a answer) bool { return a.mayHideTranscripts() && !a.Dead })) == 0
 }
 
-// searchMembers also returns the former members, as silent.
+// searchMembers also returns the former members, as silent. Members that share their store hide no transcripts.
 func (s *Service) searchMembers(keys ...transcript.Key) answers {
 	all := maps.Clone(s.members.search(keys...))
+	if s.shared() {
+		maps.DeleteFunc(all, func(_ string, a answer) bool { return !a.Current })
+		return all
+	}
 	for id, leftAt := range s.Members.Departures() {
 		if since, silent := s.members.silentSince(id); silent && since.Before(leftAt) {
 			leftAt = since
@@ -180,5 +223,14 @@ func (s *Service) serveMove(r *http.Request, m moveMessage) (response moveMessag
 	s.receiving.RLock()
 	defer s.receiving.RUnlock()
 	response.Stored, err = s.Store.Accept(r.Context(), m.Parts, s.receives())
+	var arrived []transcript.Key
+	for i, stored := range response.Stored {
+		if stored && m.Parts[i].Last() {
+			arrived = append(arrived, m.Parts[i].Key)
+		}
+	}
+	if len(arrived) > 0 {
+		go s.announce(arrived...)
+	}
 	return response, err
 }

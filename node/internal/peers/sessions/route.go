@@ -2,17 +2,16 @@ package sessions
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -32,7 +31,7 @@ const (
 )
 
 var (
-	errMoving = errors.New("the session's transcript is moving to another node")
+	errOlder = errors.New("the session's transcript is on a node that runs v0.12.0, which cannot serve this request")
 	// errJustFailed makes a site's handshake wait until a member is back, or can be taken for dead.
 	errJustFailed = fmt.Errorf("a member %w", transcriptmove.ErrAbsent)
 )
@@ -47,6 +46,10 @@ type handshake struct {
 	atSite bool
 	// named means that a site's page has named the session, which a reload opens without a cursor in any region.
 	named bool
+	// listed means that the directory has the session, if it exists, and starts that it is to be started otherwise.
+	listed, starts bool
+	// isChange means that no socket has asked, and needsCurrent that a node of v0.12.0 cannot serve the request.
+	isChange, needsCurrent bool
 }
 
 // route is a member or a region.
@@ -54,6 +57,10 @@ type route struct {
 	member, region string
 	// leaving means that the transcript is about to move from there.
 	leaving bool
+	// unfound means that the session has no transcript, and lost that it had one on a node that has been given up.
+	unfound, lost bool
+	// rival is the lowest rank of the other nodes that may be starting the session, or 0.
+	rival uint64
 }
 
 // Owner implements websocket.Cluster.Owner.
@@ -65,12 +72,18 @@ func (s *Service) Owner(r *http.Request, session string) (*websocket.Peer, error
 	if found == foundNode {
 		return nil, nil //nolint:nilnil // this node; its store refuses a transcript that has left meanwhile
 	}
-	if err := s.Members.Settled(); err != nil {
-		return nil, err
+	h := handshakeOf(r, session)
+	h.inRegion = found == foundRegion
+	if s.shared() && !h.listed {
+		return nil, nil //nolint:nilnil // this node
 	}
-	params := r.URL.Query()
-	atSite := sitesession.FromContext(r.Context()) != nil
-	to, err := s.awaitRoute(r.Context(), handshake{session, resumedEpoch(params), found == foundRegion, atSite, atSite && sitesession.IsNamed(params)})
+	var to route
+	err := s.withRoute(r.Context(), h, func(found route) error {
+		if to = found; to.unfound && h.starts { // if this fails, the handshake starts the transcript or reports why not
+			_, _ = s.applyAt(r.Context(), to, websocket.Change{Session: session})
+		}
+		return nil
+	})
 	switch {
 	case err != nil || to.member == s.NodeID:
 		return nil, err
@@ -78,6 +91,17 @@ func (s *Service) Owner(r *http.Request, session string) (*websocket.Peer, error
 		return bridgeTo(s.Regions, to.region, foundRegion)
 	}
 	return bridgeTo(s.Members, to.member, foundNode)
+}
+
+func handshakeOf(r *http.Request, session string) handshake {
+	params, site := r.URL.Query(), sitesession.FromContext(r.Context())
+	h := handshake{session: session, epoch: resumedEpoch(params), atSite: site != nil}
+	h.named = h.atSite && sitesession.IsNamed(params)
+	h.listed = h.named && site.HasLogin || !strings.HasPrefix(session, " ")
+	h.starts = h.listed && h.epoch == 0
+	h.needsCurrent = h.atSite && site.ID != "" ||
+		slices.ContainsFunc([]string{protocol.ParamFrom, protocol.ParamUntil, protocol.ParamBackend}, params.Has)
+	return h
 }
 
 // resumedEpoch reads parameters that package websocket has validated.
@@ -102,18 +126,6 @@ func unavailable(place string) error {
 	return fmt.Errorf("%s %w", place, transcriptmove.ErrAbsent)
 }
 
-func (s *Service) awaitRoute(ctx context.Context, h handshake) (route, error) {
-	deadline := time.Now().Add(moveWait)
-	for {
-		to, err := s.findRoute(h)
-		moves := errors.Is(err, errMoving) || to.leaving
-		waits := moves && !time.Now().After(deadline) || errors.Is(err, errJustFailed)
-		if !waits || !ctxtime.Sleep(ctx, movePoll) {
-			return to, err
-		}
-	}
-}
-
 // findRoute searches the members, and then the other regions if the transcript can be there.
 func (s *Service) findRoute(h handshake) (route, error) {
 	key, found := transcript.KeyOf(h.session), make(copies)
@@ -121,31 +133,45 @@ func (s *Service) findRoute(h handshake) (route, error) {
 	found.add(members, key, func(id string) route { return route{member: id} })
 	c := found.choose(h.epoch)
 	resumesHere := c.opens() && (h.epoch == 0 || c.Epoch == h.epoch)
-	if !resumesHere && !h.inRegion && (h.epoch != 0 || h.named || s.Regions.Moved()) {
+	if !resumesHere && !h.inRegion && (h.epoch != 0 || h.named || h.listed || s.Regions.Moved()) {
 		regions = s.regions.search(key)
 		found.add(regions, key, func(region string) route { return route{region: region} })
 		c = found.choose(h.epoch)
 	}
 	switch {
+	case c.opens() && h.needsCurrent && !c.Current:
+		return route{}, errOlder
 	case c.opens():
-		c.leaving = s.Moves && members[c.member].Leaving && !c.InUse
+		c.leaving = s.Moves && members[c.member].Leaving && !c.InUse && !h.isChange
 		return c.route, nil
 	case c.Moving:
-		return route{}, errMoving
+		return route{}, transcriptmove.ErrMoving
 	}
 	h.epoch = cmp.Or(h.epoch, c.Epoch) // a session whose transcript has left a node is not new
 	to, err := s.routeUnfound(h, members, regions)
 	if other := found.best(); err == nil && other.opens() {
 		return other.route, nil // for the gap
 	}
+	to.unfound = true
+	to.rival = s.intents.rival(key, members, regions)
 	return to, err
 }
 
-// routeUnfound decides about a session whose transcript no place has reported. A known session waits for every place that may have
-// it. Any other is probably new, so it waits only for its home.
+// routeUnfound decides about a session whose transcript no place has reported. A session with an epoch waits for every
+// place that may have it, and any other for the place that the directory names. If the directory cannot tell, a change
+// waits too, but a socket's session is probably new and waits only for its home.
 func (s *Service) routeUnfound(h handshake, members, regions answers) (route, error) {
-	home := s.homeAmong(members.where(s.mayBeHome), h.session)
+	fate, hider := unsure, ""
+	if h.listed {
+		fate, hider = fateOf(transcript.KeyOf(h.session), members, regions, !h.inRegion)
+	}
+	home := s.homeAmong(members.where(func(a answer) bool {
+		return a.Records && (a.Current || !h.needsCurrent) || fate == unsure && s.mayBeHome(a) && !a.Records
+	}), h.session)
 	absent := slices.Concat(members.where(answer.mayHideTranscripts), regions.where(answer.mayHideTranscripts))
+	if s.shared() && fate < unsure { // the other regions may well use the same store
+		absent = nil
+	}
 	switch drainedTo := s.Regions.DrainedTo(); {
 	case h.epoch != 0 && h.atSite && len(members.where(answer.hasJustFailed)) > 0:
 		return route{}, errJustFailed
@@ -153,12 +179,16 @@ func (s *Service) routeUnfound(h handshake, members, regions answers) (route, er
 		return route{}, fmt.Errorf("%s %w", slices.Min(absent), transcriptmove.ErrDead)
 	case h.epoch != 0 && len(absent) > 0:
 		return route{}, unavailable(slices.Min(absent))
+	case fate == hidden, fate == unsure && h.isChange:
+		return route{}, unavailable(hider)
+	case s.shared():
+		home = s.NodeID
 	case home != "" && !members[home].Records:
 		return route{}, unavailable(home)
 	case drainedTo != "" && !h.inRegion:
-		return route{region: drainedTo}, nil
+		return route{region: drainedTo, lost: fate == lost}, nil
 	}
-	return route{member: cmp.Or(home, s.NodeID)}, nil
+	return route{member: cmp.Or(home, s.NodeID), lost: fate == lost}, nil
 }
 
 func (s *Service) mayBeHome(a answer) bool {

@@ -1,27 +1,42 @@
-// Package sessions keeps WebSocket sessions together with their Pebble transcripts, in a cluster and across regions.
+// Package sessions keeps WebSocket sessions together with their transcripts, in a cluster and across regions.
 //
 // A handshake asks all members for the transcript (search.go), and goes to the one that has it (copies.go, route.go). A
 // transcript that is not in use moves to its home, the member that ranks first for the session's ID among those that take transcripts
 // (move.go). That one rule empties a node that stops, refills it when it returns, and discards outdated copies. Package
-// transcriptmove describes a single move.
+// transcriptmove describes a single move. A server's append takes the same way as a handshake (change.go).
+//
+// A session that no node has is started by one node at a time (start.go). Each node remembers which sessions the others
+// have (directory.go), so that it can tell a new session from one whose node is dead. If a session has two transcripts
+// all the same, as after a partition, its appended events are copied between them (split.go).
+//
+// In Valkey, a region's members share their transcripts. Those never move, and only the other regions are searched.
 package sessions
 
 import (
+	"context"
 	"log/slog"
+	"math"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
 
 // Config configures a Service.
 type Config struct {
-	NodeID string
-	Store  transcriptmove.Store
+	NodeID, Region string
+	// Store is nil if the members share their transcripts. Finder and Catalog read the transcripts in either case.
+	Store   transcriptmove.Store
+	Finder  transcriptmove.Finder
+	Catalog transcript.Catalog
+	// ApplyHere makes a change in this node's store.
+	ApplyHere func(context.Context, websocket.Change) (websocket.Applied, error)
 	// Members and Regions are Alone for a node that has none.
 	Members Members
 	Regions Regions
@@ -39,7 +54,12 @@ type Config struct {
 type Service struct {
 	Config
 	members, regions *searcher
-	stopping         atomic.Bool
+	// toMembers and toRegions announce this node's new transcripts.
+	toMembers, toRegions *searcher
+	directory            directory
+	intents              intents
+	recent               recentRoutes
+	stopping             atomic.Bool
 	// receiving is held for reading while parts are stored, so that a node that is being emptied can wait for the last ones.
 	receiving sync.RWMutex
 	moving    chan struct{}           // a one-slot semaphore that serializes the passes
@@ -48,14 +68,20 @@ type Service struct {
 	refused   atomic.Bool             // no node takes them
 }
 
-// New returns a Service, which contacts other nodes only for a handshake or a transcript.
+// New returns a Service. It starts nothing.
 func New(c Config) *Service {
 	s := &Service{Config: c, moving: make(chan struct{}, 1)}
 	s.left.Store(-1)
 	s.members = newSearcher(memberTimeout, s.memberIDs, s.askMember)
 	s.regions = newSearcher(regionTimeout, s.Regions.PeerIDs, s.askRegion)
+	s.toMembers = newSearcher(memberTimeout, s.Members.PeerIDs, s.announceToMember)
+	s.toRegions = newSearcher(regionTimeout, s.Regions.PeerIDs, s.announceToRegion)
+	s.intents.rank = 1 + rand.Uint64N(math.MaxInt64)
 	return s
 }
+
+// shared reports whether the members have one store.
+func (s *Service) shared() bool { return s.Store == nil }
 
 // memberIDs includes this node.
 func (s *Service) memberIDs() []string { return append(s.Members.PeerIDs(), s.NodeID) }

@@ -69,7 +69,7 @@ func (routes Table) CheckConfined(q *job.Request, f *fence.Fence) error {
 	if err := f.CheckName(fence.AddressOf(q.URL)); err != nil {
 		return fmt.Errorf(rule, "url", job.RedactURL(q.URL), err)
 	}
-	if err := f.CheckName(fence.AddressOf(q.WebhookURL)); err != nil {
+	if err := f.CheckName(fence.AddressOf(q.WebhookURL)); err != nil && !q.ToSession() {
 		return fmt.Errorf(rule, "webhook_url", job.RedactURL(q.WebhookURL), err)
 	}
 	return nil

@@ -68,6 +68,11 @@ type Config struct {
 	LoginPath string
 	// LoginField is the field of that page with the user's ID, such as "id" or "user.id".
 	LoginField string
+	// SessionPath is the path, such as "/ws", at which a named session belongs to its user and name alone, so that
+	// servers and jobs can write to it. It needs Replay, and a login other than LoginCookie. See docs/guides/chat.md.
+	SessionPath string
+	// SessionBackend set to "none" makes the sessions at SessionPath inboxes, which connect to no backend.
+	SessionBackend string
 	// CA holds certificates in PEM, which replace the system's roots for the route's https backends.
 	CA string
 	// ServerName is the name in those backends' certificates, if that is not the host of their URLs.

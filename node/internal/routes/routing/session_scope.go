@@ -2,6 +2,7 @@ package routing
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -50,4 +51,26 @@ func cookieValues(h http.Header, name string) (values []string) {
 		}
 	}
 	return values
+}
+
+// SessionAddress returns the address of a named session if it is at the route's session_path. A site's login_path adds
+// the user later, unless a token or a proxy has named it.
+func (r *Route) SessionAddress(req *http.Request, name, tokenUser string) (_ sitesession.Address, atPath bool) {
+	path := strings.TrimPrefix(req.URL.Path, Prefix+r.Name)
+	if r.SessionPath == "" || strings.TrimSuffix(path, "/") != strings.TrimSuffix(r.SessionPath, "/") {
+		return sitesession.Address{}, false
+	}
+	stated, _, _ := strings.Cut(req.Header.Get("X-Forwarded-Host"), ",")
+	return sitesession.Address{
+		Route: r.Name, Host: cmp.Or(strings.TrimSpace(stated), req.Host, r.Name),
+		User: cmp.Or(tokenUser, r.proxyUser(req.Header)), Name: name,
+	}, true
+}
+
+// CheckSession returns an error unless a socket could open a session.
+func (routes Table) CheckSession(a sitesession.Address) error {
+	if route := routes[a.Route]; a.Route != "" && (route == nil || route.SessionPath == "") {
+		return fmt.Errorf("route must be the name of a route with session_path, got %.64q", a.Route)
+	}
+	return a.Check()
 }

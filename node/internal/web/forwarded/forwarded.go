@@ -30,6 +30,13 @@ func ByProxy(h http.Header) bool {
 // ClientIn returns the Client of a marked request.
 func ClientIn(h http.Header) Client { return parse(h.Get(Header)) }
 
+// SetHost makes a marked request one for a host, in the mark and in X-Forwarded-Host.
+func SetHost(h http.Header, host string) {
+	c := ClientIn(h)
+	h.Set(Header, c.IP+" "+c.Scheme+" "+host)
+	h.Set("X-Forwarded-Host", host)
+}
+
 func parse(value string) (c Client) {
 	c.IP, value, _ = strings.Cut(value, " ")
 	c.Scheme, c.Host, _ = strings.Cut(value, " ")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
@@ -61,6 +62,7 @@ type Observer interface {
 type Config struct {
 	Store      Store
 	Sender     Sender
+	Sessions   Sessions // zero while WebSockets are disabled
 	Policy     Policy
 	Tracer     Tracer // nil: no spans
 	Logger     *slog.Logger
@@ -141,6 +143,15 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 		return Unsent, time.Time{}
 	}
 	began := time.Now()
+	if s.Job.Request.ToSession() {
+		next := d.toSession(ctx, s, call.Body)
+		if next.State != job.WebhookDelivered && ctx.Err() != nil {
+			return Owed, time.Time{}
+		}
+		crashpoint.Reach(crashpoint.Delivered)
+		d.log(ctx, t.Entry, next, time.Since(began))
+		return d.settle(ctx, t.Entry, s.Job, next)
+	}
 	reply := d.send(ctx, call, s)
 	if reply.Status == 0 && ctx.Err() != nil {
 		return Owed, time.Time{}
@@ -256,6 +267,10 @@ func (d *Deliverer) setBody(ctx context.Context, c *Call, s job.Snapshot) (err e
 			c.Body = r.Body
 		}
 		return nil
+	}
+	if s.Job.Request.ToSession() {
+		c.Body, err = sessionPayload(s, payload, d.Sessions.MaxBytes)
+		return err
 	}
 	if len(payload) > streamedBytes {
 		c.WriteBody = func(w io.Writer) error { return writeBody(w, s, payload) }

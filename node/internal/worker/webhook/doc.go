@@ -18,6 +18,8 @@
 // meanwhile. A node that cannot record outcomes therefore stops delivering once its slots are full, and does not spin. If the
 // process exits first, the delivery stays pending, and the next process repeats it with the same ID.
 //
+// A delivery to a WebSocket session is an append, which records a job's event once however often it is repeated.
+//
 // HTTP transport, pacing and queueing belong to other packages.
 //
 // Deliveries that hang do not block a receiver's other users. If all that max_concurrent allows have gone unanswered

@@ -1,0 +1,217 @@
+package transcripts
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+const (
+	// peerUserPath serves a userRequest.
+	peerUserPath = "/internal/websocket/user"
+	// userTimeout limits another region's pass over all its sessions.
+	userTimeout = 5 * time.Minute
+	// maxDeletions is how many transcripts are deleted at once.
+	maxDeletions = 16
+)
+
+// userRequest is about one user's sessions in a scope, and is its own response.
+type userRequest struct {
+	User  string
+	Scope fanout.Scope
+	// Delete deletes them all, and CountJobs only counts this node's PendingJobs. Otherwise Sessions gets those after
+	// the key After, at most one more than Limit.
+	Delete, CountJobs bool
+	After             string
+	Limit             int
+
+	Sessions                           []session
+	Deleted, Unattributed, PendingJobs int
+	Unreachable                        []string
+}
+
+// userPage returns the pages of a user's sessions. Its cursor is the last key, so it reveals no other user's.
+func (rd *Reader) userPage(user string, scope fanout.Scope) pageFunc {
+	return func(ctx context.Context, cursor string, limit int) (sessionPage, error) {
+		if _, err := transcript.ParseKey(cursor); err != nil && cursor != "" {
+			return sessionPage{}, transcript.ErrListCursor
+		}
+		all, err := rd.ofUser(ctx, userRequest{User: user, Scope: scope, After: cursor, Limit: limit})
+		return merge([]sessionPage{{Sessions: all.Sessions, Unreachable: all.Unreachable}}, limit), err
+	}
+}
+
+// deleteOfUser serves DELETE /websocket/sessions.
+func (rd *Reader) deleteOfUser(w http.ResponseWriter, r *http.Request) {
+	params, err := paramsOf(r, "user_id", "scope")
+	q := userRequest{User: params.Get("user_id"), Delete: true}
+	if err == nil && q.User == "" {
+		err = errors.New("user_id is required")
+	}
+	if err == nil {
+		q.Scope, err = scopeOf(r, params, fanout.Fleet)
+	}
+	if err != nil {
+		rejectRequest(w, err)
+		return
+	}
+	done, err := rd.ofUser(r.Context(), q)
+	if done.Deleted > 0 {
+		rd.Logger.InfoContext(r.Context(), "a user's transcripts deleted", "deleted", done.Deleted)
+	}
+	body := struct {
+		Deleted      int      `json:"deleted"`
+		Unattributed int      `json:"unattributed,omitzero"`
+		PendingJobs  int      `json:"pending_jobs,omitzero"`
+		OtherRegions []string `json:"other_regions,omitempty"`
+	}{Deleted: done.Deleted, Unattributed: done.Unattributed, PendingJobs: done.PendingJobs}
+	if q.Scope != fanout.Fleet {
+		body.OtherRegions = rd.Fleet.OtherRegions()
+	}
+	switch {
+	case err != nil:
+		rd.storeFailed(w, r, err)
+	case len(done.Unreachable) > 0:
+		writeTemporary(w, fmt.Errorf("deleted %d sessions, but others may remain on nodes that are unavailable or are "+
+			"moving them: %s", done.Deleted, strings.Join(done.Unreachable, ", ")))
+	default:
+		httpjson.Write(w, http.StatusOK, body)
+	}
+}
+
+func (rd *Reader) userForPeer(w http.ResponseWriter, r *http.Request) {
+	exchange.Serve(w, r, func(q userRequest) (_ userRequest, err error) {
+		if !q.CountJobs {
+			return rd.inRegion(r.Context(), q)
+		}
+		q.PendingJobs, err = rd.PendingJobs(r.Context(), q.User)
+		return q, err
+	})
+}
+
+// ofUser serves a request in its whole scope.
+func (rd *Reader) ofUser(ctx context.Context, q userRequest) (total userRequest, _ error) {
+	result, err := fanout.Ask(ctx, rd.Fleet, fanout.Request[userRequest]{
+		Scope: q.Scope, Timeout: userTimeout, Results: true,
+		Self: func(ctx context.Context) (userRequest, error) { return rd.inRegion(ctx, q) },
+		Region: func(ctx context.Context, name string) (userRequest, error) {
+			return exchange.Send(ctx, rd.OtherRegions, name, peerUserPath, q)
+		},
+	})
+	total.Unreachable = fanout.Names(result.Missing)
+	for _, part := range result.All() {
+		total.Sessions = append(total.Sessions, part.Sessions...)
+		total.Deleted += part.Deleted
+		total.Unattributed += part.Unattributed
+		total.PendingJobs += part.PendingJobs
+		total.Unreachable = append(total.Unreachable, part.Unreachable...)
+	}
+	total.Sessions = distinct(total.Sessions) // regions may share a store
+	total.Unreachable = slices.Compact(slices.Sorted(slices.Values(total.Unreachable)))
+	return total, err
+}
+
+// distinct sorts sessions by their keys, and drops repeats.
+func distinct(all []session) []session {
+	slices.SortStableFunc(all, func(a, b session) int { return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(b.Epoch, a.Epoch)) })
+	return slices.CompactFunc(all, func(a, b session) bool { return a.Key == b.Key && a.Epoch == b.Epoch })
+}
+
+// inRegion serves a request in this region, or only at this node. The stores have no index of users, so it reads their
+// whole catalogs.
+func (rd *Reader) inRegion(ctx context.Context, q userRequest) (done userRequest, _ error) {
+	if q.Scope == fanout.Fleet {
+		q.Scope = fanout.Region
+	}
+	if q.Delete { // first, because a job that ends meanwhile writes a session that the pass may miss
+		if err := rd.countJobs(ctx, q, &done); err != nil {
+			return done, err
+		}
+	}
+	for cursor, first := "", true; first || cursor != ""; first = false {
+		page, err := rd.pagesOf(q.Scope)(ctx, cursor, maxSessions)
+		if err != nil {
+			return done, err
+		}
+		for _, s := range page.Sessions {
+			s.UserID = cmp.Or(s.UserID, sitesession.AddressOf(s.SessionID).User) // v0.12.0 lists only the ID
+			if s.UserID == "" {
+				done.Unattributed++
+			} else if s.UserID == q.User && s.Key > q.After {
+				done.Sessions = append(done.Sessions, s)
+			}
+		}
+		done.Unreachable = slices.Compact(slices.Sorted(slices.Values(append(done.Unreachable, page.Unreachable...))))
+		cursor = page.NextCursor
+	}
+	done.Sessions = distinct(done.Sessions)
+	if !q.Delete {
+		done.Sessions = done.Sessions[:min(len(done.Sessions), q.Limit+1)]
+		return done, nil
+	}
+	err := rd.deleteAll(ctx, q.Scope, &done)
+	return done, err
+}
+
+// countJobs adds the jobs of the nodes in a request's scope to done.
+func (rd *Reader) countJobs(ctx context.Context, q userRequest, done *userRequest) error {
+	result, err := fanout.Ask(ctx, rd.Fleet, fanout.Request[int]{
+		Scope: q.Scope, Timeout: callTimeout,
+		Self: func(ctx context.Context) (int, error) { return rd.PendingJobs(ctx, q.User) },
+		Member: func(ctx context.Context, id string) (int, error) {
+			counted, err := exchange.Send(ctx, rd.Fleet.Members, id, peerUserPath, userRequest{User: q.User, CountJobs: true})
+			if errors.Is(err, errors.ErrUnsupported) { // v0.12.0 accepts no such jobs
+				err = nil
+			}
+			return counted.PendingJobs, err
+		},
+	})
+	for _, n := range result.All() {
+		done.PendingJobs += n
+	}
+	done.Unreachable = fanout.Names(result.Missing)
+	return err
+}
+
+// deleteAll deletes the Sessions of done, and replaces them with the result.
+func (rd *Reader) deleteAll(ctx context.Context, scope fanout.Scope, done *userRequest) error {
+	sessions := slices.CompactFunc(done.Sessions, func(a, b session) bool { return a.Key == b.Key })
+	done.Sessions = nil
+	if rd.Peers != nil && scope != fanout.Node {
+		done.Unreachable = rd.Peers.TranscriptHolders(done.Unreachable)
+	}
+	var mu sync.Mutex // guards done
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxDeletions)
+	for _, s := range sessions {
+		group.Go(func() error {
+			key, err := transcript.ParseKey(s.Key)
+			if err != nil {
+				return err
+			}
+			found, missed, err := rd.deleteEverywhere(ctx, key, scope)
+			mu.Lock()
+			defer mu.Unlock()
+			if found {
+				done.Deleted++
+			}
+			done.Unreachable = slices.Compact(slices.Sorted(slices.Values(append(done.Unreachable, missed...))))
+			return err
+		})
+	}
+	return group.Wait()
+}

@@ -1,0 +1,309 @@
+package sessions
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+const (
+	directoryPath = "/internal/transcripts/directory"
+	// listInterval is how often a place's list is read again, which drops its expired sessions.
+	listInterval = 10 * time.Minute
+	// listRetry is the wait after a place has not given its list.
+	listRetry = 5 * time.Second
+	// listPage fits into a response.
+	listPage = 100_000
+	// announcedTime is how long an announcement overrules a list, which may have been made before it.
+	announcedTime = time.Minute
+	// formerTime is how long the sessions of a place that is gone are remembered: as long as a failed job's result.
+	formerTime = 14 * 24 * time.Hour
+)
+
+// fate is what the directories say of a session that no place has reported. The highest one counts.
+type fate uint8
+
+const (
+	isNew  fate = iota
+	lost        // its place has been given up
+	unsure      // a place is absent, and no node has its list
+	hidden      // its place is absent
+)
+
+// entry says that a place has a session. In a region's answer, it has the Fate instead.
+type entry struct {
+	Key   transcript.Key
+	Place string
+	Fate  fate
+}
+
+// directory holds which sessions each place has: this node, each member, and each other region under regionPlace. A
+// place announces a session when it starts or receives one, and its whole list is read when this node first reaches it.
+// It is only consulted about places that do not respond, so an outdated entry at worst delays or marks a session.
+type directory struct {
+	mu     sync.Mutex // guards places
+	places map[string]*holdings
+}
+
+type holdings struct {
+	sessions map[uint64]int64 // the Unix second of the announcement, or 0, by shortKey
+	listedAt time.Time        // zero until the whole list has been read
+}
+
+func regionPlace(region string) string { return membership.RegionSeparator + region }
+
+func shortKey(key transcript.Key) uint64 { return binary.BigEndian.Uint64(key[:]) }
+
+func (d *directory) of(place string) *holdings {
+	if d.places == nil {
+		d.places = make(map[string]*holdings)
+	}
+	if d.places[place] == nil {
+		d.places[place] = &holdings{sessions: make(map[uint64]int64)}
+	}
+	return d.places[place]
+}
+
+func (d *directory) add(place string, keys []transcript.Key) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, key := range keys {
+		for _, other := range d.places {
+			delete(other.sessions, shortKey(key))
+		}
+		d.of(place).sessions[shortKey(key)] = time.Now().Unix()
+	}
+}
+
+// replace takes a place's whole list, which was requested at began.
+func (d *directory) replace(place string, list []uint64, began time.Time) {
+	sessions := make(map[uint64]int64, len(list))
+	for _, short := range list {
+		sessions[short] = 0
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	h := d.of(place)
+	for short, announcedAt := range h.sessions {
+		if announcedAt >= began.Add(-announcedTime).Unix() {
+			sessions[short] = announcedAt
+		}
+	}
+	h.sessions = sessions
+	h.listedAt = began
+	maps.DeleteFunc(d.places, func(_ string, h *holdings) bool {
+		return !h.listedAt.IsZero() && time.Since(h.listedAt) > formerTime
+	})
+}
+
+// find returns the entries for some sessions, and the places whose whole list is known.
+func (d *directory) find(keys []transcript.Key) (found []entry, listed []string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for place, h := range d.places {
+		for _, key := range keys {
+			if _, has := h.sessions[shortKey(key)]; has {
+				found = append(found, entry{Key: key, Place: place})
+			}
+		}
+		if !h.listedAt.IsZero() {
+			listed = append(listed, place)
+		}
+	}
+	return found, listed
+}
+
+// list returns the sessions of some places from a shortKey on, in order. It fails if a place's list is not known.
+func (d *directory) list(places []string, from uint64) (list []uint64, _ error) {
+	d.mu.Lock()
+	for _, place := range places {
+		if d.of(place).listedAt.IsZero() {
+			d.mu.Unlock()
+			return nil, errors.New("the list of sessions is not complete yet")
+		}
+		list = slices.AppendSeq(list, maps.Keys(d.of(place).sessions))
+	}
+	d.mu.Unlock()
+	slices.Sort(list)
+	start, _ := slices.BinarySearch(list, from)
+	return slices.Compact(list[start:]), nil
+}
+
+// fateOf joins what the members and the regions say of a session, and names the place that decides. withRegions means
+// that the other regions were searched.
+func fateOf(key transcript.Key, members, regions answers, withRegions bool) (worst fate, at string) {
+	raise := func(f fate, place string) {
+		if f > worst {
+			worst = f
+			at = strings.TrimPrefix(place, membership.RegionSeparator)
+		}
+	}
+	places, listed := maps.Clone(members), make(map[string]bool)
+	for region, a := range regions {
+		places[regionPlace(region)] = a
+		for _, e := range a.Entries {
+			if e.Key == key {
+				raise(e.Fate, region)
+			}
+		}
+	}
+	for _, a := range members {
+		for _, place := range a.Listed {
+			listed[place] = true
+		}
+		for _, e := range a.Entries {
+			holder, asked := places[e.Place]
+			switch isRegion := strings.HasPrefix(e.Place, membership.RegionSeparator); {
+			case e.Key != key, isRegion && !withRegions, asked && holder.silentSince.IsZero():
+			case holder.mayHideTranscripts():
+				raise(hidden, e.Place)
+			default:
+				raise(lost, e.Place)
+			}
+		}
+	}
+	for place, a := range places {
+		if a.Incomplete && !a.Current || a.mayHideTranscripts() && !a.Incomplete && !listed[place] {
+			raise(unsure, place)
+		}
+	}
+	return worst, at
+}
+
+// directoryMessage is the request and the response at directoryPath.
+type directoryMessage struct {
+	// Place announces that it has the sessions in Keys. If it is empty, the message asks for the List from a key on.
+	Place string
+	Keys  []transcript.Key
+	From  uint64
+	// WholeRegion makes the message one for all members.
+	WholeRegion bool
+	List        []uint64
+}
+
+// announce tells the other nodes that this one has some transcripts. It waits only for the members.
+func (s *Service) announce(keys ...transcript.Key) {
+	s.directory.add(s.NodeID, keys)
+	go s.toRegions.search(keys...)
+	s.toMembers.search(keys...)
+}
+
+func (s *Service) announceToMember(ctx context.Context, id string, keys []transcript.Key) (answer, error) {
+	_, err := exchange.Send(ctx, s.Members, id, directoryPath, directoryMessage{Place: s.NodeID, Keys: keys})
+	return answer{}, err
+}
+
+func (s *Service) announceToRegion(ctx context.Context, region string, keys []transcript.Key) (answer, error) {
+	m := directoryMessage{Place: regionPlace(s.Region), Keys: keys, WholeRegion: true}
+	_, err := exchange.Send(ctx, s.Regions, region, directoryPath, m)
+	return answer{}, err
+}
+
+func (s *Service) serveDirectory(r *http.Request, m directoryMessage) (response directoryMessage, err error) {
+	if m.Place == "" {
+		places := []string{s.NodeID}
+		if m.WholeRegion && !s.shared() {
+			places = slices.AppendSeq(s.memberIDs(), maps.Keys(s.Members.Departures()))
+		}
+		list, err := s.directory.list(places, m.From)
+		return directoryMessage{List: list[:min(len(list), listPage)]}, err
+	}
+	if s.shared() && !strings.HasPrefix(m.Place, membership.RegionSeparator) {
+		m.Place = s.NodeID
+	}
+	s.directory.add(m.Place, m.Keys)
+	if m.WholeRegion {
+		ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
+		defer cancel()
+		m.WholeRegion = false
+		exchange.AskAll(s.Members, func(id string) (directoryMessage, error) {
+			return exchange.Send(ctx, s.Members, id, directoryPath, m)
+		})
+	}
+	return response, nil
+}
+
+// lister reads the lists that are due. One goroutine uses it.
+type lister struct {
+	*Service
+	due map[string]time.Time
+}
+
+// refresh returns this node's sessions that another place lists too.
+func (l *lister) refresh(ctx context.Context) (doubled []transcript.Key) {
+	reads := make(map[string]func() ([]uint64, error))
+	plan := func(place string, peers Peers, id string, searched *searcher) {
+		if _, silent := searched.silentSince(id); silent { // its list is read again when it returns
+			delete(l.due, place)
+		} else if !time.Now().Before(l.due[place]) {
+			reads[place] = func() ([]uint64, error) { return readList(ctx, peers, id, place != id) }
+		}
+	}
+	for _, region := range l.Regions.PeerIDs() {
+		plan(regionPlace(region), l.Regions, region, l.regions)
+	}
+	for _, id := range l.Members.PeerIDs() {
+		if !l.shared() {
+			plan(id, l.Members, id, l.members)
+		}
+	}
+	began := time.Now()
+	lists, failed := exchange.AskAll(exchange.List{IDs: slices.Collect(maps.Keys(reads))},
+		func(place string) ([]uint64, error) { return reads[place]() })
+	for _, place := range failed {
+		l.due[place] = time.Now().Add(listRetry)
+	}
+	for place, list := range lists {
+		l.directory.replace(place, list, began)
+		l.due[place] = began.Add(listInterval)
+	}
+	if len(lists) == 0 && began.Before(l.due[l.NodeID]) {
+		return nil
+	}
+	for _, key := range l.listOwn(ctx) {
+		for _, list := range lists {
+			if _, found := slices.BinarySearch(list, shortKey(key)); found {
+				doubled = append(doubled, key)
+			}
+		}
+	}
+	return doubled
+}
+
+func (l *lister) listOwn(ctx context.Context) (keys []transcript.Key) {
+	began := time.Now()
+	own, err := l.Finder.List(ctx)
+	if err != nil {
+		l.due[l.NodeID] = time.Now().Add(listRetry)
+		return nil
+	}
+	list := make([]uint64, len(own))
+	for i := range own {
+		keys = append(keys, own[i].Key)
+		list[i] = shortKey(own[i].Key)
+	}
+	l.directory.replace(l.NodeID, list, began)
+	l.due[l.NodeID] = began.Add(listInterval)
+	return keys
+}
+
+func readList(ctx context.Context, peers Peers, id string, wholeRegion bool) (list []uint64, _ error) {
+	for request := (directoryMessage{WholeRegion: wholeRegion}); ; request.From = list[len(list)-1] + 1 {
+		ctx, cancel := context.WithTimeout(ctx, regionTimeout)
+		m, err := exchange.Send(ctx, peers, id, directoryPath, request)
+		cancel()
+		if list = append(list, m.List...); err != nil || len(m.List) < listPage {
+			return list, err
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package webhook
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// maxSessionWait is the longest time between two attempts of a delivery to a session.
+const maxSessionWait = 30 * time.Second
+
+// Sessions adds the outcomes of jobs to WebSocket sessions.
+type Sessions struct {
+	// Append records a job's event, unless the session has it. Each error is temporary.
+	Append func(ctx context.Context, s job.Snapshot, payload []byte) error
+	// MaxBytes is the size of the largest payload.
+	MaxBytes int
+}
+
+// sessionBody is the payload of a job's event. It has no response headers, because a browser gets it.
+type sessionBody struct {
+	job.Shown
+	IdempotentKey  string     `json:"idempotent_key"`
+	JobID          string     `json:"job_id"`
+	Reason         string     `json:"reason,omitzero"`
+	ResponseStatus int        `json:"response_status,omitzero"`
+	Status         job.Status `json:"status"`
+}
+
+// sessionPayload returns the payload of a job's event, with as much of the response body as fits into maxBytes. whole
+// is like the payload of Body.
+func sessionPayload(s job.Snapshot, whole []byte, maxBytes int) ([]byte, error) {
+	body := sessionBody{
+		IdempotentKey: s.Job.Request.KeyName, JobID: s.Job.ID.String(), Reason: s.State.Reason,
+		ResponseStatus: s.State.ResponseStatus(), Status: s.State.Phase(),
+	}
+	var result job.Result
+	if s.State.Result != nil {
+		result = *s.State.Result
+	}
+	if whole != nil {
+		result.Body = whole
+		result.Truncated = false
+	}
+	for room := max(maxBytes, 0); ; {
+		if len(result.Body) > room {
+			result.Body = result.Body[:room]
+			result.Truncated = true
+		}
+		body.Shown = result.Show(nil)
+		payload, err := marshal(&body)
+		if err != nil || len(payload) <= maxBytes || len(result.Body) == 0 {
+			return payload, err
+		}
+		room = int(int64(len(result.Body)) * int64(max(maxBytes, 0)) / int64(len(payload)+256)) // escapes make it longer
+	}
+}
+
+// toSession makes one attempt of a delivery to a session, and returns the delivery's next state. A session is no
+// receiver, so a failure slows no other delivery, and uses no retry.
+func (d *Deliverer) toSession(ctx context.Context, s job.Snapshot, payload []byte) job.Webhook {
+	next := job.Webhook{State: job.WebhookPending, Attempts: s.Webhook.Attempts + 1, Uncharged: s.Webhook.Uncharged}
+	now := time.Now()
+	if d.Sessions.Append != nil && d.Sessions.Append(ctx, s, payload) == nil {
+		next.State = job.WebhookDelivered
+		next.LastStatus = http.StatusCreated
+		next.DeliveredAt = now.UnixMilli()
+		return next
+	}
+	next.LastStatus = http.StatusServiceUnavailable
+	next.Uncharged++
+	due := now.Add(min(time.Second+now.Sub(time.UnixMilli(s.State.EndedAt))/20, maxSessionWait))
+	if s.MayRetryWebhook(0, 1, due) {
+		next.DueAt = due.UnixMilli()
+	} else {
+		next.State = job.WebhookFailed
+	}
+	return next
+}

@@ -1,0 +1,70 @@
+package node
+
+import (
+	"context"
+
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/transcripts"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker/webhook"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/websocket"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+const (
+	// eventOverhead is more than the fields of a job's event beside its payload take, in bytes.
+	eventOverhead = 256
+	// pendingPage is how many jobs pendingJobs reads at once.
+	pendingPage = 1000
+)
+
+// addTranscriptRoutes registers the routes that write, list, export and delete transcripts, and lets jobs write too.
+func (w *socketWiring) addTranscriptRoutes(s transcript.Store, onDisk bool, server *websocket.Server) {
+	maxBytes := w.cfg.WebSocket.MaxMessageBytes
+	reader := &transcripts.Reader{
+		Catalog: s, Server: server, MaxMessageBytes: maxBytes, CheckSession: w.checkSession, PendingJobs: w.pendingJobs,
+		Fleet: &w.peers.fanout, OtherRegions: exchange.Regions{Router: w.peers.regions}, Region: w.cfg.Regions.Self,
+		Logger: w.deps.Logger,
+	}
+	if w.peers.cluster != nil && onDisk {
+		reader.Peers, reader.SelfID = w.peers.cluster, w.cfg.Cluster.SelfID
+	}
+	w.register(feature{Name: "transcripts", Routes: reader.Routes()})
+	w.jobs.hookRunner.Deliverer.Sessions = webhook.Sessions{
+		MaxBytes: int(maxBytes) - eventOverhead,
+		Append: func(ctx context.Context, s job.Snapshot, payload []byte) error {
+			_, err := reader.Append(ctx, s.Job.Request.Session(), websocket.Change{
+				MessageID: protocol.PrefixJob + s.Job.ID.String(), Payload: payload, KeepUntil: s.State.ExpiresAt,
+			})
+			return err
+		},
+	}
+}
+
+func (w *socketWiring) checkSession(a sitesession.Address) error {
+	return w.via.Load().Routes().CheckSession(a)
+}
+
+// pendingJobs counts the jobs that are yet to write to a user's sessions.
+func (w *socketWiring) pendingJobs(ctx context.Context, user string) (n int, _ error) {
+	for _, q := range []store.Query{{Status: job.Queued}, {Webhook: job.WebhookPending}} {
+		q.Limit = pendingPage
+		q.Hints.Receiver = job.SessionReceiver
+		for first := true; first || !q.Before.IsZero(); first = false {
+			page, err := w.storage.store.List(ctx, q)
+			if err != nil {
+				return n, err
+			}
+			for _, s := range page.Jobs {
+				if r := &s.Job.Request; r.ToSession() && sitesession.AddressOf(r.Session().ID()).User == user {
+					n++
+				}
+			}
+			q.Before = page.Next
+		}
+	}
+	return n, nil
+}

@@ -1,0 +1,130 @@
+package websocket
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
+)
+
+// Change is what a node does to a transcript without a socket. One with only a Session just looks at it. Any other
+// starts the transcript if there is none. Changes are sent between nodes as CBOR, and may be applied twice.
+type Change struct {
+	Session string `cbor:"1,keyasint"`
+	// MessageID and Payload are those of an event to append. The ID has one of protocol's prefixes.
+	MessageID string `cbor:"2,keyasint,omitempty"`
+	Payload   []byte `cbor:"3,keyasint,omitempty"`
+	// KeepUntil is transcript.Batch.KeepUntil.
+	KeepUntil int64 `cbor:"4,keyasint,omitempty"`
+	// Host becomes that of a site's session, unless it has one.
+	Host string `cbor:"5,keyasint,omitempty"`
+	// Starts means that no node has the transcript, and Lost that one had it. The new one then begins with a marker.
+	Starts bool `cbor:"6,keyasint,omitempty"`
+	Lost   bool `cbor:"7,keyasint,omitempty"`
+}
+
+// Writes reports whether the change does more than look.
+func (c *Change) Writes() bool { return c.MessageID != "" || c.Host != "" || c.Starts }
+
+// Applied is the result of a Change.
+type Applied struct {
+	Exists bool   `cbor:"1,keyasint,omitempty"`
+	Host   string `cbor:"2,keyasint,omitempty"`
+	// StreamID is that of the event. Duplicate means that an earlier change has recorded it.
+	StreamID  protocol.Cursor `cbor:"3,keyasint,omitzero"`
+	Duplicate bool            `cbor:"4,keyasint,omitempty"`
+	// Overload is the limit because of which nothing was done.
+	Overload *Overload `cbor:"5,keyasint,omitempty"`
+}
+
+// Error implements error.
+func (o *Overload) Error() string { return o.Detail }
+
+// Apply makes a change at the node that has the transcript. Each error is temporary, and fit for a client. That of a
+// limit is an *Overload.
+func (s *Server) Apply(ctx context.Context, c Change) (Applied, error) {
+	apply := s.ApplyHere
+	if s.cfg.Cluster != nil && s.cfg.Cluster.Apply != nil {
+		apply = s.cfg.Cluster.Apply
+	}
+	done, err := apply(ctx, c)
+	if done.Overload != nil {
+		return done, done.Overload
+	}
+	return done, err
+}
+
+// ApplyHere makes a change in this server's store.
+func (s *Server) ApplyHere(ctx context.Context, c Change) (done Applied, _ error) {
+	if c.Writes() && s.cfg.Admit != nil {
+		if done.Overload = s.cfg.Admit(); done.Overload != nil {
+			return done, nil
+		}
+	}
+	err := s.shared.Live.For(c.Session).Do(ctx, func(ctx context.Context) (err error) {
+		if c.MessageID == "" || c.Lost {
+			done, err = s.prepare(ctx, c)
+		}
+		if c.MessageID != "" && err == nil {
+			done, err = s.append(ctx, c)
+		}
+		return err
+	})
+	switch {
+	case err == nil, errors.Is(err, transcriptmove.ErrMoving):
+		return done, err
+	case errors.Is(err, transcript.ErrFull):
+		return Applied{}, transcript.ErrFull
+	case ctx.Err() == nil:
+		s.shared.Warn("websocket transcript unavailable", "error", err)
+	}
+	return Applied{}, errors.New(storeFailure)
+}
+
+// prepare does all of a change but its event.
+func (s *Server) prepare(ctx context.Context, c Change) (Applied, error) {
+	if !c.Writes() {
+		page, err := s.cfg.Store.Read(ctx, c.Session, protocol.Cursor{}, 1)
+		return Applied{Exists: page.Epoch != 0, Host: session.HostOf(page.Connections)}, err
+	}
+	for {
+		state, err := s.cfg.Store.Open(ctx, c.Session)
+		done := Applied{Exists: true, Host: session.HostOf(state.Connections)}
+		b := transcript.Batch{Swap: &transcript.Swap{Old: state.Connections, New: state.Connections}}
+		if done.Host == "" && c.Host != "" {
+			done.Host = c.Host
+			b.Swap.New = session.WithHost(state.Connections, c.Host)
+		}
+		if c.Lost && state.Newest == 0 {
+			why := protocol.Envelope{Reason: protocol.ReasonTranscriptLost}
+			b.Entries = append(b.Entries, transcript.Marker(why, time.Now()))
+		}
+		if err != nil || !b.Signals() {
+			return done, err
+		}
+		if receipt, err := s.cfg.Store.Append(ctx, c.Session, b); err != nil || !receipt.Conflict {
+			return done, err
+		}
+	}
+}
+
+func (s *Server) append(ctx context.Context, c Change) (Applied, error) {
+	event := transcript.Entry{
+		Direction: transcript.FromBackend, Type: protocol.TypeEvent, MessageID: c.MessageID, Payload: c.Payload,
+		RecordedAt: time.Now().UnixMilli(),
+	}
+	b := transcript.Batch{Entries: []transcript.Entry{event}, Unique: true, KeepUntil: c.KeepUntil}
+	receipt, err := s.cfg.Store.Append(ctx, c.Session, b)
+	if err != nil {
+		return Applied{}, err
+	}
+	outcome := receipt.Outcomes[0]
+	if !outcome.Duplicate {
+		s.appends.Inc()
+	}
+	return Applied{Exists: true, StreamID: receipt.StreamID(receipt.At(outcome.Seq)), Duplicate: outcome.Duplicate}, nil
+}

@@ -1,0 +1,88 @@
+package session
+
+import (
+	"context"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
+)
+
+// inboxLoginTime is how long a site's inbox socket lasts. No backend closes it after a logout, so its client reconnects
+// and shows its login again.
+const inboxLoginTime = 5 * time.Minute
+
+var pageEnded = ending{cause: "history_sent", code: protocol.CloseNormal, flush: true}
+
+// StartReading is Start for a socket that has no backend, and changes nothing in the transcript. If until is zero, the
+// socket is an inbox. Otherwise it closes after the entry at that position.
+func (s *Session) StartReading(conn *socket.Conn, after, until protocol.Cursor, state transcript.State, done func()) {
+	s.dropAdopted()
+	s.mon.Lock()
+	defer s.mon.Unlock()
+	s.readOnly = true
+	s.raw = false // no holder concerns it
+	stop := func() bool { return false }
+	s.mon.OnFinish(func() {
+		stop()
+		s.Discard()
+		done()
+	})
+	s.tracker.Start(state.Connections)
+	if !until.IsZero() {
+		state.Newest = until.Seq
+	}
+	s.client.Start(conn, after, state.Bounds, s.Partial, nil)
+	if until.IsZero() {
+		s.startRenewals(state.Epoch)
+		s.client.Notify(connectedStatus(0, ""))
+		if s.atSite() {
+			stop = time.AfterFunc(inboxLoginTime, s.Restart).Stop
+		}
+		return
+	}
+	s.client.merge.EndAtReplay()
+	s.client.StartDelivery()
+	s.life.End(pageEnded)
+}
+
+// MayRead reports whether a socket at /websocket may use a transcript as an inbox: the transcript has the socket's
+// credentials, or has never had a backend.
+func (s *Session) MayRead(ctx context.Context, state transcript.State) (bool, error) {
+	c := decodeConnections(state.Connections)
+	if c.Owner != (Owner{}) || state.Connections != "" {
+		return c.Owner.matches(s.tracker.Owner()), nil
+	}
+	page, err := s.Store.Read(ctx, s.id, state.At(0), 2) // v0.12.0 stores no owner; the first entry may be a marker
+	for i := range page.Entries {
+		if e := &page.Entries[i]; !e.Appended() && e.Type != protocol.TypeLoss {
+			return false, nil
+		}
+	}
+	return true, err
+}
+
+// endIfOtherHost ends the socket if its transcript has been deleted, and another host has begun a new one. It reports
+// whether it did. The client's next handshake finds the session of its own host.
+func (c *client) endIfOtherHost(stored string) bool {
+	own := c.tracker.Current().Host
+	if own == "" || !c.tracker.Differs(stored) {
+		return false
+	}
+	if host := HostOf(stored); host == "" || host == own {
+		return false
+	}
+	c.recorder.Stop(tryAgain(protocol.ReasonReplayGap))
+	return true
+}
+
+// HostOf returns the host that a transcript's Connections name, or "".
+func HostOf(stored string) string { return decodeConnections(stored).Host }
+
+// WithHost returns a transcript's Connections with that host.
+func WithHost(stored, host string) string {
+	c := decodeConnections(stored)
+	c.Host = host
+	return c.encode()
+}
