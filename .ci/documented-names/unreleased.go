@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/node/store/sqlitestore"
+	wsclient "github.com/aquifer-fleet/aquifer/websocket/client"
 )
 
 // The names that the docs have gained since the last release. The other files also build with that release.
@@ -21,6 +22,9 @@ var (
 		}},
 	}
 	_ func(*client.Client, context.Context, string) error = (*client.Client).Delete
+
+	_ = []any{(*client.Client).Append, client.SessionName{ID: "", UserID: "", Route: "", Host: ""}.WebhookURL}
+	_ = wsclient.Config{From: wsclient.Config{}.After, Last: 1, Inbox: true}
 
 	_ func(*sqlitestore.Store) int64 = (*sqlitestore.Store).ReusableBytes
 

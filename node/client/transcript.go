@@ -13,6 +13,10 @@ type TranscriptQuery struct {
 	SessionID string
 	// Key is the hexadecimal SHA-256 of the session ID, as GET /websocket/sessions lists it.
 	Key string
+	// UserID, Route and Host complete SessionID as in a SessionName.
+	UserID, Route, Host string
+	// Scope limits where the transcript is looked for. Empty means the fleet.
+	Scope string
 	// After is the cursor to continue from; empty for the start.
 	After string
 }
@@ -35,13 +39,16 @@ func (c *Client) Transcript(ctx context.Context, t TranscriptQuery) (io.ReadClos
 	return nil, errors.Join(err, resp.Body.Close())
 }
 
-// DeleteTranscript deletes a transcript in the whole cluster. t.After must be empty. DeleteTranscript needs an admin token.
+// DeleteTranscript deletes a transcript. t.After must be empty. DeleteTranscript needs an admin token.
 func (c *Client) DeleteTranscript(ctx context.Context, t TranscriptQuery) error {
 	_, err := fetch[struct{}](ctx, c, t.request(http.MethodDelete))
 	return err
 }
 
 func (t TranscriptQuery) request(method string) request {
-	query := queryOf(map[string]string{"session_id": t.SessionID, "key": t.Key, "after": t.After})
+	query := queryOf(map[string]string{
+		"session_id": t.SessionID, "user_id": t.UserID, "route": t.Route, "host": t.Host,
+		"key": t.Key, "scope": t.Scope, "after": t.After,
+	})
 	return request{method: method, path: "/websocket/transcript", query: query}
 }

@@ -166,7 +166,8 @@ func (c *Client) Cursor() protocol.Cursor {
 	return c.cursor
 }
 
-// Rewind accepts a replay gap: the next Run replays everything that the transcript still holds. Call it between two Runs.
+// Rewind accepts a replay gap: the next Run replays what the transcript still holds, within Config.Last or Config.From.
+// Call it between two Runs.
 func (c *Client) Rewind() { c.setCursor(protocol.Cursor{}) }
 
 func (c *Client) setCursor(to protocol.Cursor) {

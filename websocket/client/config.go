@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -33,6 +34,12 @@ type Config struct {
 	Subprotocols []string
 	// After is the cursor to resume from. Zero replays everything that the transcript holds.
 	After protocol.Cursor
+	// From is like After, but if the transcript no longer has that cursor, the node replays what it holds. Last replays
+	// only that many of the newest messages. At most one of the three may be set.
+	From protocol.Cursor
+	Last int
+	// Inbox means that the session has no backend. It only receives what servers and jobs append.
+	Inbox bool
 	// AllowUnrecorded keeps the session working while the node's store is unavailable, if the node allows that too. The handler
 	// then gets the status unrecorded, and maybe_executed for each unconfirmed command that is not safe to resend.
 	AllowUnrecorded bool
@@ -74,11 +81,17 @@ func (c Config) complete() (Config, error) {
 	}{
 		{"MinBackoff", int64(c.MinBackoff)}, {"MaxBackoff", int64(c.MaxBackoff)},
 		{"HandshakeTimeout", int64(c.HandshakeTimeout)}, {"IdleTimeout", int64(c.IdleTimeout)},
-		{"MaxPending", int64(c.MaxPending)}, {"MaxMessageBytes", int64(c.MaxMessageBytes)},
+		{"MaxPending", int64(c.MaxPending)}, {"MaxMessageBytes", int64(c.MaxMessageBytes)}, {"Last", int64(c.Last)},
 	} {
 		if field.value < 0 {
 			return c, fmt.Errorf("%s must not be negative, got %d", field.name, field.value)
 		}
+	}
+	if after, from := !c.After.IsZero(), !c.From.IsZero(); after && from || c.Last > 0 && (after || from) {
+		return c, errors.New("only one of After, From and Last may be set")
+	}
+	if c.Inbox && c.Upstream != "" {
+		return c, fmt.Errorf("an inbox has no backend, got the upstream %q", display.URL(c.Upstream))
 	}
 	c.MinBackoff = cmp.Or(c.MinBackoff, 250*time.Millisecond)
 	c.MaxBackoff = cmp.Or(c.MaxBackoff, 30*time.Second)

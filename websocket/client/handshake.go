@@ -19,7 +19,17 @@ func (s *socket) dial(ctx context.Context) (*websocket.Conn, error) {
 	u := *s.client.endpoint
 	query := u.Query()
 	query.Set(protocol.ParamSessionID, cfg.SessionID)
-	query.Set(protocol.ParamAfter, s.client.Cursor().String())
+	switch cursor := s.client.Cursor(); {
+	case cursor.IsZero() && !cfg.From.IsZero():
+		query.Set("from", cfg.From.String())
+	case cursor.IsZero() && cfg.Last > 0:
+		query.Set("last", strconv.Itoa(cfg.Last))
+	default:
+		query.Set(protocol.ParamAfter, cursor.String())
+	}
+	if cfg.Inbox {
+		query.Set("backend", "none")
+	}
 	query.Set(protocol.ParamHeartbeat, "true")
 	if cfg.AllowUnrecorded {
 		query.Set(protocol.ParamOnStoreFailure, protocol.OnStoreFailureRelay)

@@ -10,6 +10,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/aquifer-fleet/aquifer/websocket/client"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
 const minBackoff = 250 * time.Millisecond
@@ -117,4 +118,26 @@ func TestPingsKeepAConnectionAndSilenceEndsIt(t *testing.T) {
 		}
 		f.nextWithin(time.Minute, time.Minute+minBackoff).accept()
 	})
+}
+
+func TestInboxOpensWithAPartOfItsHistoryAndResumesFromThere(t *testing.T) {
+	for query, cfg := range map[string]client.Config{
+		"backend=none&heartbeat=true&last=5&session_id=s":   {Inbox: true, Last: 5},
+		"backend=none&from=7-2&heartbeat=true&session_id=s": {Inbox: true, From: protocol.Cursor{Epoch: 7, Seq: 2}},
+	} {
+		bubble(t, cfg, func(t *testing.T, f *fixture) {
+			f.start()
+			h := f.next("")
+			if h.URL.RawQuery != query {
+				t.Errorf("the query is %s, want %s", h.URL.RawQuery, query)
+			}
+			p := h.accept()
+			p.send(`{"type":"status","state":"replaying","epoch":"7","stream_id":"7-2"}`)
+			p.CloseNow()
+			if h = f.next("7-2"); h.URL.Query().Has("last") || h.URL.Query().Has("from") {
+				t.Errorf("the reconnect has the query %s", h.URL.RawQuery)
+			}
+			h.accept()
+		})
+	}
 }

@@ -142,6 +142,10 @@ func (s *socket) trackWaitingRoom(e protocol.Envelope) {
 
 func (s *socket) receiveStatus(e protocol.Envelope) {
 	switch e.State {
+	case protocol.StateReplaying:
+		if s.client.Cursor().IsZero() {
+			s.client.setCursor(e.StreamID) // where Config.Last or Config.From begins
+		}
 	case protocol.StateReplayComplete:
 		// The client has everything up to here. With the epoch in the cursor, a later loss shows as a gap even if no
 		// event has arrived yet.
