@@ -31,5 +31,5 @@ def test_examples_run(
         hook = target.webhooks.get(timeout=PATIENCE)
     output = capsys.readouterr().out
     assert output.startswith('Hi!\ncompleted {"ok": true}\n' + "cancelled\n" * 3 + "200 application/json\n")
-    assert output.endswith("\ncompleted\nhello\nevent hello\n")
+    assert output.endswith("\ncompleted\nhello\nevent hello\nappend:export-7 True\n")
     assert [names["receive"](body, hook.headers) for body in (hook.body, b"{}")] == [204, 401]

@@ -255,3 +255,16 @@ def test_the_package_loads_without_the_extra(monkeypatch: pytest.MonkeyPatch) ->
     reloaded = importlib.import_module("aquifer")
     with pytest.raises(ImportError, match=r"sessions need the extra \[websockets\]"):
         reloaded.Session("ws://127.0.0.1")
+
+
+def test_inbox_opens_with_a_part_of_what_a_server_has_appended(client: aquifer.Client, proxy: Proxy) -> None:
+    name = os.urandom(8).hex()
+    cursors = [client.append(name, str(n), {"n": n})["stream_id"] for n in range(3)]
+    assert client.append(name, "1", 0) == {"stream_id": cursors[1], "duplicate": True}
+    with aquifer.Session(proxy.url, session_id=name, inbox=True, last=1) as inbox:
+        assert inbox.receive(PATIENCE) == aquifer.Message("event", {"n": 2}, "append:2", appended=True)
+    for cursor, first in (cursors[0], 1), ("5-5", 0):
+        with aquifer.Session(proxy.url, session_id=name, inbox=True, from_=cursor) as inbox:
+            assert next(iter(inbox)).data == {"n": first}
+    with pytest.raises(ValueError, match="only one of after, from_ and last"):
+        aquifer.Session(proxy.url, session_id=name, last=1, after="5-5")

@@ -3,6 +3,7 @@ import { AquiferError, checkStatus, SkippedNodesError } from "./error.js";
 import type { HeaderChanges, Job, JobEvent, JobFilter, Outcome, Receipt, Submission } from "./job.js";
 import { OwnerCache } from "./owners.js";
 import { persist, resumable } from "./resume.js";
+import type { Appended, SessionName } from "./session-name.js";
 import { parseEvents } from "./sse.js";
 import { chunks, endsWithin, onAbort } from "./stream.js";
 import { Watchdog } from "./watchdog.js";
@@ -201,6 +202,14 @@ export class Client {
     const first = await persist(open, backoff).finally(unlisten);
     const status = Number(first.headers.get("X-Aqueduct-Upstream-Status"));
     return resumable({ first, connections, reopen, signal, reconnectTimeoutMs }, status);
+  }
+
+  /** Writes a JSON value into a WebSocket session, which it starts if need be. A repeat of `messageId` adds nothing. */
+  async append(to: SessionName, messageId: string, payload: unknown, options: CallOptions = {}): Promise<Appended> {
+    // The node rejects an empty value. Dropping an undefined one instead would name another session.
+    const query = new URLSearchParams(Object.entries(to).map(([name, value]) => [name, String(value ?? "")]));
+    const message = { message_id: messageId, payload };
+    return (await this.#send("POST", `/websocket/messages?${query}`, options, message)).json();
   }
 
   async *#pages(

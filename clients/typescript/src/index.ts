@@ -3,6 +3,8 @@ export type {
   Message,
   Options as SessionOptions,
   ResumingOptions as ResumingWebSocketOptions,
+  SessionEvent,
+  SessionHistory,
   Socket,
 } from "../../../websocket/js/aquifer.mjs";
 export {
@@ -21,4 +23,5 @@ export { type CallOptions, Client, type ClientOptions, type WatchOptions } from 
 export { AquiferError, SkippedNodesError } from "./error.js";
 export type * from "./job.js";
 export { type ResumingFetchOptions, resumingFetch } from "./resuming-fetch.js";
+export type * from "./session-name.js";
 export { verifyWebhook, WebhookVerificationError } from "./webhook.js";

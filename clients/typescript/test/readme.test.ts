@@ -83,4 +83,9 @@ test("WebSocket sessions", async (t) => {
   assert.deepEqual(output(), ["{ text: 'hello' }"]);
 });
 
+test("Write into a session", async (t) => {
+  const { output } = await run(t, "Write into a session");
+  assert.deepEqual(output(), ["append:export-7"]);
+});
+
 test("every example has run", () => assert.deepEqual([...remaining], []));

@@ -5,7 +5,19 @@ from ._errors import APIError, GapError, InvalidSignatureError, SessionError, Sk
 from ._events import Event
 from ._response import AsyncJobResponse, JobResponse
 from ._run import Run, RunOptions, run, start
-from ._schema import Attempt, Job, JobFilter, Progress, Receipt, Result, Submission, Waiting, WebhookStatus
+from ._schema import (
+    Appended,
+    Attempt,
+    Job,
+    JobFilter,
+    Progress,
+    Receipt,
+    Result,
+    SessionName,
+    Submission,
+    Waiting,
+    WebhookStatus,
+)
 from ._session import AsyncSession, Session
 from ._session_state import Message, SessionOptions
 from ._transport import AsyncResumingTransport, ResumingTransport
@@ -13,6 +25,7 @@ from ._webhook import verify_webhook
 
 __all__ = [
     "APIError",
+    "Appended",
     "AsyncClient",
     "AsyncJobResponse",
     "AsyncResumingTransport",
@@ -34,6 +47,7 @@ __all__ = [
     "RunOptions",
     "Session",
     "SessionError",
+    "SessionName",
     "SessionOptions",
     "SkippedNodesError",
     "Submission",

@@ -15,7 +15,7 @@ from ._events import EventSource
 from ._pages import Pages
 from ._response import BodySource
 from ._retry import Backoff, is_transient
-from ._schema import Durability, Job, JobFilter, Receipt, Submission
+from ._schema import Appended, Durability, Job, JobFilter, Receipt, SessionName, Submission
 
 # The node writes to an event stream every 15 s.
 _MAX_SILENCE = 45.0
@@ -78,6 +78,14 @@ class API:
         params = {"scope": "cluster"} | {name: "" if value is None else str(value) for name, value in where.items()}
         return self._http.build_request(method, self._base + path, params=params, json=body, headers=self._headers)
 
+    def append(self, session_id: str, message_id: str, payload: object, name: SessionName) -> httpx2.Request:
+        if isinstance(payload, bytes):
+            payload = {"$binary": base64.b64encode(payload).decode()}
+        # The node rejects an empty value. Dropping a None instead would name another session.
+        params = {"session_id": session_id} | {key: "" if value is None else str(value) for key, value in name.items()}
+        url, body = self._base + "/websocket/messages", {"message_id": message_id, "payload": payload}
+        return self._http.build_request("POST", url, params=params, json=body, headers=self._headers)
+
     def events(self, job_id: str, last_id: str | None, observe: bool) -> EventSource:
         request = self.job("GET", job_id, "/stream?observe=true" if observe else "/stream")
         request.extensions["timeout"]["read"] = _MAX_SILENCE
@@ -110,6 +118,10 @@ def _decode(response: httpx2.Response, required: str) -> dict[str, Any]:
 
 def decode_receipt(response: httpx2.Response) -> Receipt:
     return cast(Receipt, _decode(response, "job_id"))
+
+
+def decode_appended(response: httpx2.Response) -> Appended:
+    return cast(Appended, _decode(response, "stream_id"))
 
 
 def decode_job(response: httpx2.Response) -> Job:

@@ -8,7 +8,7 @@ import anyio
 import httpx2
 from typing_extensions import Self, Unpack
 
-from ._api import API, Headers, Poll, decode_batch, decode_job, decode_receipt
+from ._api import API, Headers, Poll, decode_appended, decode_batch, decode_job, decode_receipt
 from ._errors import APIError
 from ._events import Event
 from ._follow import afollow, follow
@@ -16,7 +16,7 @@ from ._owners import OwnerCache
 from ._pages import apaginate, paginate
 from ._response import AsyncJobResponse, JobResponse
 from ._retry import DEFAULT_PATIENCE
-from ._schema import Durability, Job, JobFilter, Receipt, Submission
+from ._schema import Appended, Durability, Job, JobFilter, Receipt, SessionName, Submission
 
 _TIMEOUT = httpx2.Timeout(60.0, connect=5.0)
 # Each open stream holds a connection, so a limit would block other calls.
@@ -128,6 +128,10 @@ class Client:
             next(chunks)
             yield JobResponse(source.status, source.content_type, source.attempt or 0, chunks)
 
+    def append(self, session_id: str, message_id: str, payload: object, **name: Unpack[SessionName]) -> Appended:
+        """Write bytes or a JSON value into a WebSocket session. It is safe to repeat with the same message_id."""
+        return decode_appended(self._http.send(self._api.append(session_id, message_id, payload, name)))
+
     def close(self) -> None:
         """Close the connections."""
         self._http.close()
@@ -227,6 +231,10 @@ class AsyncClient:
         async with aclosing(afollow(self._http, source)) as chunks:
             await anext(chunks)
             yield AsyncJobResponse(source.status, source.content_type, source.attempt or 0, chunks)
+
+    async def append(self, session_id: str, message_id: str, payload: object, **name: Unpack[SessionName]) -> Appended:
+        """See Client.append."""
+        return decode_appended(await self._http.send(self._api.append(session_id, message_id, payload, name)))
 
     async def aclose(self) -> None:
         """Close the connections."""

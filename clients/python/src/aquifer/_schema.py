@@ -160,3 +160,21 @@ class Job(TypedDict):
     waiting: NotRequired[Waiting]
     attempts: list[Attempt]
     result: NotRequired[Result]
+
+
+class SessionName(TypedDict, total=False):
+    """Completes the ID of a WebSocket session."""
+
+    user_id: str | int
+    """Selects the session of a user. A user token implies its own."""
+    route: str
+    """Selects the session of a site."""
+    host: str
+    """The site's host, if its route serves several."""
+
+
+class Appended(TypedDict):
+    """The receipt of an append. stream_id is the message's cursor."""
+
+    stream_id: str
+    duplicate: NotRequired[bool]

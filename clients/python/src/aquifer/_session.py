@@ -37,7 +37,7 @@ class AsyncSession:
         self._options = options
         self._patience = options.get("patience", 600.0)
         self._backoff = Backoff(min(self._patience, DEFAULT_PATIENCE))
-        self._cursor = self._state.cursor
+        self._cursor = options.get("from_", self._state.cursor)
         self._accepted = False  # the node has accepted a handshake
         self._started, self._drained = asyncio.Event(), asyncio.Event()
         self._outbox: asyncio.Queue[str] | None = None  # set while the connection takes commands

@@ -37,6 +37,12 @@ class SessionOptions(TypedDict, total=False):
     """Also yields the commands that other sockets of a site's session have sent."""
     after: str
     """The cursor to resume from."""
+    from_: str
+    """Like after, but if the transcript no longer has that cursor, it replays what it holds."""
+    last: int
+    """Replays only this many of the newest messages."""
+    inbox: bool
+    """The session at /websocket has no backend. It only receives what servers and jobs append."""
     headers: Mapping[str, str]
     subprotocols: Sequence[str]
     token: str
@@ -50,7 +56,7 @@ class Message:
     """An entry of the transcript, or the report that a command may have run without a response.
 
     data is the str or bytes of a plain backend, and otherwise the decoded JSON. A loss marker has a reason, and means
-    that messages may be missing at its position.
+    that messages may be missing at its position. An appended event is from a server or a job, and not from the backend.
     """
 
     type: Literal["event", "ack", "command", "loss", "maybe_executed"]
@@ -58,6 +64,7 @@ class Message:
     message_id: str = ""
     caused_by: str = ""
     reason: str = ""
+    appended: bool = False
 
 
 class State:
@@ -65,16 +72,13 @@ class State:
 
     def __init__(self, url: str, options: SessionOptions) -> None:
         self.site = options.get("site", False)
-        foreign = {"session_id", "upstream", "raw"} if self.site else {"name", "sent"}
+        foreign = {"session_id", "upstream", "raw", "inbox"} if self.site else {"name", "sent"}
         if wrong := sorted(options.keys() - (SessionOptions.__annotations__.keys() - foreign)):
             raise TypeError(f"a session with site={self.site} has no option {wrong[0]!r}")
         session_id = options.get("name", str(uuid.uuid4())) if self.site else options.get("session_id", "")
         _check_id("name" if self.site else "session_id", session_id)
         self.cursor = options.get("after", _START)  # of the last entry received
-        if not re.fullmatch(r"\d+-\d+", self.cursor):
-            raise ValueError(f"after must be <integer>-<integer>, got {self.cursor!r}")
-        if self.site and "after" in options and "name" not in options:
-            raise ValueError("at a site, after needs name")
+        self._start = _start_parameter(options)
         parts = urlsplit(url)
         if parts.scheme not in ("ws", "wss", "http", "https") or not parts.hostname or "#" in url:
             raise ValueError(f"url must be a ws, wss, http or https URL without a fragment, got {url!r}")
@@ -84,6 +88,8 @@ class State:
         if self.site:
             flags = {"named": "name" in options, "commands": options.get("sent")}
             self._query |= {"on_loss": "close"} | {name: "true" for name, on in flags.items() if on}
+        if options.get("inbox"):
+            self._query["backend"] = "none"
         ours = {
             "X-Aqueduct-Token": options.get("token", "" if self.site else os.environ.get("AQUIFER_TOKEN", "").strip()),
             "X-Aqueduct-Upstream-URL": options.get("upstream"),
@@ -100,7 +106,10 @@ class State:
 
     def url(self) -> str:
         """Return the next handshake's URL. A site's own query stays as it is."""
-        query = self._query if self.opening else self._query | {"after": self.cursor}
+        # The node does not dial a site's backend for a socket with after.
+        query = self._query | (
+            self._start if self.cursor == _START else {"from" if self.opening else "after": self.cursor}
+        )
         ours = urlencode({("aqueduct_" if self.site else "") + name: value for name, value in query.items()})
         return self._url + ("&" if "?" in self._url else "?") + ours
 
@@ -138,12 +147,15 @@ class State:
                 raise _error(m)
             self.cursor = m["stream_id"]
             if kind != "command" or message_id not in self._own:
-                return Message(kind, m.get("payload"), message_id, m.get("caused_by", ""), reason)
+                appended = kind == "event" and "generation" not in m
+                return Message(kind, m.get("payload"), message_id, m.get("caused_by", ""), reason, appended)
             self._own.remove(message_id)
         elif kind == "command_recorded":
             self.pending.pop(message_id, None)
         elif m.get("state") == "connected":
             self.opening, self.subprotocol = False, m.get("subprotocol")
+        elif m.get("state") == "replaying" and self.cursor == _START:
+            self.cursor = m.get("stream_id", _START)  # where last or from_ begins
         elif m.get("state") == "replay_complete" and "epoch" in m:
             # With the epoch in the cursor, a later loss shows as a gap even if no event has arrived yet.
             self.cursor = max(self.cursor, m["epoch"] + "-0", key=_position)
@@ -154,6 +166,21 @@ class State:
         elif kind == "error" and reason != "server_draining":  # that command stays pending
             raise _error(m)
         return None
+
+
+def _start_parameter(options: SessionOptions) -> dict[str, str]:
+    """Check the options that say where the replay begins, and return the handshake's parameter."""
+    given = {name: value for name, value in options.items() if name in ("after", "from_", "last")}
+    if len(given) > 1:
+        raise ValueError(f"only one of after, from_ and last may be set, got {' and '.join(given)}")
+    for name, value in given.items():
+        if name == "last" and (type(value) is not int or value < 1):
+            raise ValueError(f"last must be a positive integer, got {value!r}")
+        if name != "last" and not re.fullmatch(r"\d+-\d+", str(value)):
+            raise ValueError(f"{name} must be <integer>-<integer>, got {value!r}")
+        if options.get("site") and "name" not in options:
+            raise ValueError(f"at a site, {name} needs name")
+    return {name.rstrip("_"): str(value) for name, value in given.items() if value != _START}
 
 
 def _error(m: dict[str, Any]) -> SessionError:
