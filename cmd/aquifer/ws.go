@@ -24,8 +24,10 @@ import (
 // wsCommand groups the commands for WebSocket sessions.
 type wsCommand struct {
 	Connect wsConnectCommand `cmd:"" help:"Open or resume a session: send each input line as a command and print what comes back."`
+	Append  wsAppendCommand  `cmd:"" help:"Write a message into a session, as a server does."`
+	List    wsListCommand    `cmd:"" help:"List the sessions that have a transcript."`
 	Export  wsExportCommand  `cmd:"" help:"Print a session's transcript as JSON lines."`
-	Delete  wsDeleteCommand  `cmd:"" help:"Delete a session's transcript."`
+	Delete  wsDeleteCommand  `cmd:"" help:"Delete a session's transcript, or all of a user's."`
 }
 
 // wsConnectCommand is the interactive client.
@@ -34,7 +36,10 @@ type wsConnectCommand struct {
 	Raw             bool            `help:"The backend is a plain WebSocket server that does not speak aqueduct.v1."`
 	AllowUnrecorded bool            `help:"Continue without recording while the node's store is unavailable."`
 	Session         nonEmpty        `placeholder:"ID" help:"The session to open or resume (default: a new random one)."`
-	After           protocol.Cursor `placeholder:"CURSOR" help:"Replay only what follows this cursor (default: everything)."`
+	Inbox           bool            `help:"Connect to no backend, and only receive what servers and jobs append."`
+	After           protocol.Cursor `xor:"start" placeholder:"CURSOR" help:"Replay only what follows this cursor (default: everything)."`
+	From            protocol.Cursor `xor:"start" placeholder:"CURSOR" help:"Like --after, but replay everything if the cursor is gone."`
+	Last            *int            `xor:"start" placeholder:"N" help:"Replay only the last N messages."`
 	Header          []string        `sep:"none" placeholder:"'NAME: VALUE'" help:"A header for the handshake. May be repeated."`
 	Wait            time.Duration   `default:"1s" placeholder:"TIME" help:"After the input ends, exit once nothing has arrived for this long (default: ${default})."`
 	JSON            bool            `name:"json" help:"Print each message as a line of JSON."`
@@ -66,7 +71,15 @@ func (c *wsConnectCommand) Run(p *process) error {
 func (c *wsConnectCommand) config() (wsclient.Config, error) {
 	cfg := wsclient.Config{
 		SessionID: cmp.Or(string(c.Session), rand.Text()), Upstream: string(c.Upstream), Raw: c.Raw, After: c.After, Header: http.Header{},
-		AllowUnrecorded: c.AllowUnrecorded,
+		AllowUnrecorded: c.AllowUnrecorded, From: c.From, Inbox: c.Inbox,
+	}
+	if c.Last != nil {
+		if cfg.Last = *c.Last; cfg.Last < 1 {
+			return cfg, fail(exitUsage, "--last must be at least 1, got %d", cfg.Last)
+		}
+	}
+	if c.Session == "" && (c.Last != nil || !c.From.IsZero()) {
+		return cfg, fail(exitUsage, "--last and --from need the --session whose history to replay")
 	}
 	if c.Wait < 0 {
 		return cfg, fail(exitUsage, "--wait must not be negative, got %v", c.Wait)
@@ -200,9 +213,10 @@ func (*wsConnectCommand) examples() string {
   aquifer ws connect --upstream ws://localhost:9000 --session demo
   echo '{"text":"hello"}' | aquifer ws connect --upstream ws://localhost:9000 --session demo --json
   aquifer ws connect --upstream ws://localhost:9000 --session demo </dev/null
+  aquifer ws connect --inbox --session notices --last 10
 
-Each input line is the payload of one command: JSON as it is, anything else as a string. The last
-example only replays. The command reconnects by itself and resumes where it was, so try restarting
+Each input line is the payload of one command: JSON as it is, anything else as a string. Without
+input, it only replays. The command reconnects by itself and resumes where it was, so try restarting
 the node meanwhile. Ctrl-C or Ctrl-D leaves the session and prints the flags that resume it.
 `
 }

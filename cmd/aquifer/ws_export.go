@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"unicode"
@@ -14,19 +15,42 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
+// transcriptFlags select a transcript.
+type transcriptFlags struct {
+	Name   sessionFlags `embed:""`
+	Key    nonEmpty     `once:"" placeholder:"KEY" help:"The session's key in aquifer ws list, instead of --session."`
+	Node   bool         `xor:"scope" help:"Only the node at --server."`
+	Region bool         `xor:"scope" help:"Every node of its region."`
+	Fleet  bool         `xor:"scope" help:"Every node of every region. This is the default."`
+}
+
+func (f transcriptFlags) scope() string {
+	return scopeFlags{Node: f.Node, Region: f.Region, Fleet: f.Fleet}.scope("")
+}
+
+func (f transcriptFlags) query() (client.TranscriptQuery, error) {
+	n := f.Name.name()
+	if (n.ID == "") == (f.Key == "") {
+		return client.TranscriptQuery{}, errors.New("exactly one of --session and --key is required")
+	}
+	return client.TranscriptQuery{
+		SessionID: n.ID, UserID: n.UserID, Route: n.Route, Host: n.Host, Key: string(f.Key), Scope: f.scope(),
+	}, nil
+}
+
 // wsExportCommand prints a transcript.
 type wsExportCommand struct {
-	Session nonEmpty `placeholder:"ID" help:"The session to export."`
-	Key     nonEmpty `placeholder:"KEY" help:"The session's key in GET /websocket/sessions, instead of --session."`
-	After   nonEmpty `placeholder:"CURSOR" help:"Export only what follows this cursor (default: everything)."`
+	Which transcriptFlags `embed:""`
+	After nonEmpty        `placeholder:"CURSOR" help:"Export only what follows this cursor (default: everything)."`
 	nodeFlags
 }
 
 func (c *wsExportCommand) Run(p *process, node *client.Client) error {
-	if (c.Session == "") == (c.Key == "") {
-		return fail(exitUsage, "exactly one of --session and --key is required")
+	query, err := c.Which.query()
+	if err != nil {
+		return fail(exitUsage, "%w", err)
 	}
-	query := client.TranscriptQuery{SessionID: string(c.Session), Key: string(c.Key), After: string(c.After)}
+	query.After = string(c.After)
 	lines, err := node.Transcript(context.Background(), query)
 	if err != nil {
 		return c.explain(err)
@@ -84,6 +108,7 @@ func escapeUnprintable(line []byte) []byte {
 func (*wsExportCommand) examples() string {
 	return `Examples:
   aquifer ws export --session demo > demo.jsonl
+  aquifer ws export --route chat --user ada --session chat-42
   aquifer ws export --session demo | jq 'select(.type == "event").payload'
 
 The last line of a whole export has the kind "end". Without it, the command exits with 1.
