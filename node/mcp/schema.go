@@ -53,7 +53,7 @@ func jobFields() map[string]schema {
 		},
 		"body":                text("The request body."),
 		"body_base64":         text("A binary request body in standard base64, instead of body."),
-		"webhook_url":         text("A URL to which the result is posted unless aquifer_wait_job has returned the result."),
+		"webhook_url":         text(webhookDescription),
 		"webhook_max_retries": integer("Retries of the webhook: 0 to 100, or -1 to retry for 24 hours. The default is 10."),
 		"max_retries":         integer("Retries after a failed attempt: 0 to 100, or -1 to retry until the job's deadline. The default is 4."),
 		"timeout_ms":          integer("The timeout of one attempt in milliseconds."),
@@ -77,6 +77,21 @@ func jobFields() map[string]schema {
 			Description: "shared makes idempotent_key common to all users, if the node allows that. The default is user.",
 		},
 	}
+}
+
+const webhookDescription = "A URL to which the result is posted unless aquifer_wait_job has returned the result. " +
+	"Or session:NAME, which always delivers the result to that WebSocket session: add ?route=ROUTE for the user's chat " +
+	"at a site, or ?user_id=USER for the session that the user's token opens."
+
+func appendSchema() schema {
+	return object(map[string]schema{
+		"session_id": text("The session's ID, or its name at a site."),
+		"user_id":    text("The user whose session it is. Required with route, unless the caller has a user token."),
+		"route":      text("The route of a site's session."),
+		"host":       text("The site's host, if its route serves several."),
+		"message_id": text("An ID that is unique in the session. A second call with the same ID adds nothing."),
+		"message":    text("The message: JSON text, or any other text."),
+	}, "session_id", "message_id", "message")
 }
 
 const jobIDDescription = "The job_id that aquifer_enqueue_job has returned."

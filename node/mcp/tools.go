@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/agentrpc"
 	"github.com/aquifer-fleet/aquifer/node/l8"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
 var errNoJobID = fault.New(fault.Invalid, "job_id is required")
@@ -39,6 +40,12 @@ func (s *server) addTools(enqueue schema) {
 			"The API may already have acted on a request that was in flight.",
 		Annotations: &sdk.ToolAnnotations{IdempotentHint: true, OpenWorldHint: new(false)},
 	}, handle(s.cancel))
+	s.sdk.AddTool(&sdk.Tool{
+		Name: "aquifer_append_message", InputSchema: appendSchema(),
+		Description: "Write a message into a WebSocket session, such as a user's chat. Its clients get the message once, " +
+			"even if they connect later.",
+		Annotations: &sdk.ToolAnnotations{IdempotentHint: true, DestructiveHint: new(false), OpenWorldHint: new(false)},
+	}, handle(s.appendMessage))
 	s.sdk.AddTool(&sdk.Tool{
 		Name: "aquifer_health", InputSchema: object(nil), Annotations: readOnly,
 		Description: "Return the status of the Aquifer node, its backlog and how close it is to its limits.",
@@ -106,6 +113,26 @@ func (s *server) cancel(ctx context.Context, request *sdk.CallToolRequest) (agen
 	}
 	j, err := s.node.Cancel(ctx, args.JobID)
 	return agentrpc.Outcome{JobID: j.JobID, Status: j.Status, Reason: j.Reason}, err
+}
+
+func (s *server) appendMessage(ctx context.Context, request *sdk.CallToolRequest) (client.Appended, error) {
+	type appendArguments struct {
+		SessionID string `json:"session_id"`
+		UserID    string `json:"user_id"`
+		Route     string `json:"route"`
+		Host      string `json:"host"`
+		MessageID string `json:"message_id"`
+		Message   string `json:"message"`
+	}
+	args, err := arguments[appendArguments](request)
+	if err != nil {
+		return client.Appended{}, err
+	}
+	if args.Message == "" {
+		return client.Appended{}, fault.New(fault.Invalid, "message is required")
+	}
+	to := client.SessionName{ID: args.SessionID, UserID: args.UserID, Route: args.Route, Host: args.Host}
+	return s.node.Append(ctx, to, args.MessageID, protocol.RawPayload([]byte(args.Message), false))
 }
 
 func (s *server) health(ctx context.Context, request *sdk.CallToolRequest) (client.Health, error) {

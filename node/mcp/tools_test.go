@@ -292,3 +292,18 @@ func TestManyClientsShareOneRateLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestAgentWritesIntoASession(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+		a := connect(t, f, startNode(f, "a"))
+		message := args{"session_id": "chat", "user_id": "ada", "message_id": "m", "message": "hello"}
+		first, again := a.call("aquifer_append_message", message), a.call("aquifer_append_message", message)
+		if first.IsError || first.Duplicate || !again.Duplicate {
+			t.Errorf("the append returned %+v, and its repeat %+v", first, again)
+		}
+		if message["route"] = "unknown"; !a.call("aquifer_append_message", message).IsError {
+			t.Error("an unknown route was accepted")
+		}
+		a.enqueue("k", "http://api.test/", args{"webhook_url": "session:chat?user_id=ada"})
+	})
+}
