@@ -12,6 +12,10 @@ paths:
         - {name: session_id, in: query, required: true, description: At most 256 bytes., schema: {type: string}}
         - {name: after, in: query, description: The cursor to resume after., schema: {type: string, default: 0-0}}
         - {name: epoch, in: query, description: The epoch that the client last saw., schema: {type: string}}
+        - {name: last, in: query, description: Replays at most this many of the newest messages. Not with `after` or `epoch`., schema: {type: integer, minimum: 0}}
+        - {name: from, in: query, description: "Like `after`, but a cursor that is gone replays what is retained. Not with `after` or `epoch`.", schema: {type: string}}
+        - {name: until, in: query, description: "Replays up to this cursor and closes, without a backend. Not with `after` or `epoch`.", schema: {type: string}}
+        - {name: backend, in: query, description: "Makes the session an inbox, which only servers and jobs write to.", schema: {type: string, enum: [none]}}
         - {name: on_store_failure, in: query, description: Accepts an unrecorded session while the store is unavailable., schema: {type: string, enum: [relay]}}
         - {name: on_gap, in: query, description: Reports a replay gap on the socket instead of with 409., schema: {type: string, enum: [message]}}
         - {name: heartbeat, in: query, description: Asks for a heartbeat every 5 s., schema: {type: string, enum: ["true"]}}
@@ -19,7 +23,7 @@ paths:
         - {name: Sec-WebSocket-Protocol, in: header, required: true, schema: {type: string}, example: aqueduct.v1}
         - name: X-Aqueduct-Upstream-URL
           in: header
-          description: The backend's `ws` or `wss` URL. Required unless the node has a default backend.
+          description: The backend's `ws` or `wss` URL. Required unless the node has a default backend, or the session is an inbox.
           schema: {type: string}
         - name: X-Aqueduct-Upstream-Protocol
           in: header

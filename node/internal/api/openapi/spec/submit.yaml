@@ -185,7 +185,11 @@ components:
         body:
           description: A string, which is sent byte for byte, or an object or array, which is sent as JSON.
         body_base64: {type: string, contentEncoding: base64, description: A binary body instead of `body`.}
-        webhook_url: {type: string, description: Where the node posts the result.}
+        webhook_url:
+          type: string
+          description: >-
+            Where the node posts the result. `session:NAME`, with the name percent-encoded and an optional query of `route`,
+            `user_id` and `host`, delivers it to a WebSocket session instead.
         webhook_headers:
           $ref: "#/components/schemas/SubmittedHeaders"
           description: Headers of the webhook, except those that frame, identify or sign it. They require `webhook_url`.

@@ -1,15 +1,51 @@
-# Reading and deleting the transcripts of WebSocket sessions. protocols.yaml has the handshake.
+# Writing, reading and deleting the transcripts of WebSocket sessions. protocols.yaml has the handshake.
 paths:
+  /websocket/messages:
+    post:
+      operationId: appendWebSocketMessage
+      tags: [protocols]
+      summary: Write a message into a session
+      description: Starts the session if need be. Clients get an event whose ID is `append:` and `message_id`. A repeat is safe.
+      parameters:
+        - {name: session_id, in: query, required: true, description: "The session's ID, or its name at a site.", schema: {type: string}}
+        - {$ref: "#/components/parameters/SessionUser"}
+        - {$ref: "#/components/parameters/SessionRoute"}
+        - {$ref: "#/components/parameters/SessionHost"}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/SessionMessage"}
+            example: {message_id: export-7, payload: {text: The export is ready.}}
+      responses:
+        "200":
+          description: The session already has a message with this ID.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Appended"}
+        "201":
+          description: The message is recorded.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Appended"}
+        "400": {$ref: "#/components/responses/Invalid"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "429": {$ref: "#/components/responses/Overloaded"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        default: {$ref: "#/components/responses/Error"}
   /websocket/sessions:
     get:
       operationId: listWebSocketSessions
       tags: [protocols]
       summary: List the WebSocket sessions that have a transcript
-      description: The list covers the whole cluster, in no useful order. With Valkey, a session can appear twice.
+      description: The list has no useful order. With Valkey, a session can appear twice.
       security: &admin
         - bearerToken: [admin]
         - headerToken: [admin]
       parameters:
+        - {name: user_id, in: query, description: Only this user's sessions., schema: {type: string}}
+        - {$ref: "#/components/parameters/SessionScope"}
         - name: limit
           in: query
           description: A page exceeds it slightly where the store cannot split a group of sessions.
@@ -25,6 +61,25 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "503": {$ref: "#/components/responses/Unavailable"}
         default: {$ref: "#/components/responses/Error"}
+    delete:
+      operationId: deleteWebSocketSessions
+      tags: [protocols]
+      summary: Delete the transcripts of all of a user's sessions
+      description: A 503 names the nodes that may still have some. Repeat the request then.
+      security: *admin
+      parameters:
+        - {name: user_id, in: query, required: true, schema: {type: string}}
+        - {$ref: "#/components/parameters/SessionScope"}
+      responses:
+        "200":
+          description: What was deleted, and what the deletion could not cover.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/SessionDeletion"}
+        "400": {$ref: "#/components/responses/Invalid"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        default: {$ref: "#/components/responses/Error"}
   /websocket/transcript:
     get:
       operationId: exportWebSocketTranscript
@@ -34,7 +89,11 @@ paths:
       security: *admin
       parameters:
         - {name: session_id, in: query, schema: {type: string}}
+        - {$ref: "#/components/parameters/SessionUser"}
+        - {$ref: "#/components/parameters/SessionRoute"}
+        - {$ref: "#/components/parameters/SessionHost"}
         - {name: key, in: query, description: The session's key in the list., schema: {type: string}}
+        - {$ref: "#/components/parameters/SessionScope"}
         - {name: after, in: query, description: The cursor to continue from. A cursor of a lost epoch gets 404., schema: {type: string, default: 0-0}}
         - {name: limit, in: query, description: "The most records. With a limit, the response also ends after 4 MiB of payloads.", schema: {type: integer, minimum: 1}}
       responses:
@@ -55,7 +114,11 @@ paths:
       security: *admin
       parameters:
         - {name: session_id, in: query, schema: {type: string}}
+        - {$ref: "#/components/parameters/SessionUser"}
+        - {$ref: "#/components/parameters/SessionRoute"}
+        - {$ref: "#/components/parameters/SessionHost"}
         - {name: key, in: query, description: The session's key in the list., schema: {type: string}}
+        - {$ref: "#/components/parameters/SessionScope"}
       responses:
         "200":
           description: The transcript is deleted. A connected session continues in a new one.
@@ -71,7 +134,36 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
         default: {$ref: "#/components/responses/Error"}
 components:
+  parameters:
+    SessionUser: {name: user_id, in: query, description: The user whose session it is. A user token implies its own., schema: {type: string}}
+    SessionRoute: {name: route, in: query, description: The route of a session at a site's `session_path`. It needs a user., schema: {type: string}}
+    SessionHost: {name: host, in: query, description: "The site's host, if its route serves several.", schema: {type: string}}
+    SessionScope:
+      name: scope
+      in: query
+      description: The nodes to cover. `cluster` means `region`. The default is `region` for a list, and otherwise `fleet`.
+      schema: {type: string, enum: [node, region, fleet, cluster]}
   schemas:
+    SessionMessage:
+      type: object
+      required: [message_id, payload]
+      properties:
+        message_id: {type: string, minLength: 1, description: Unique in the session.}
+        payload: {description: 'Any JSON value. A page gets `{"$text":"…"}` as that text, and `{"$binary":"…"}` as the bytes of that base64.'}
+    Appended:
+      type: object
+      required: [stream_id]
+      properties:
+        stream_id: {type: string, description: The message's cursor.}
+        duplicate: {type: boolean}
+    SessionDeletion:
+      type: object
+      required: [deleted]
+      properties:
+        deleted: {type: integer}
+        unattributed: {type: integer, description: The remaining sessions whose user is unknown.}
+        pending_jobs: {type: integer, description: The user's unfinished jobs that will still write to a session.}
+        other_regions: {type: array, items: {type: string}, description: The regions that the scope has left out.}
     SessionPage:
       type: object
       required: [sessions]
@@ -84,7 +176,11 @@ components:
       required: [key, epoch, records, trimmed, updated_at, expires_at]
       properties:
         key: {type: string, description: The hexadecimal SHA-256 of the session ID.}
-        session_id: {type: string, description: Absent if no handshake has recorded it.}
+        session_id: {type: string, description: "Absent if no handshake has recorded it. At a site's `session_path`, it is the session's name."}
+        user_id: {type: string, description: Absent if the user is unknown.}
+        route: {type: string}
+        host: {type: string}
+        region: {type: string}
         node: {type: string, description: The cluster member whose disk holds the transcript.}
         epoch: {type: string}
         records: {type: integer, description: The number of retained records.}
