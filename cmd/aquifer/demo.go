@@ -45,6 +45,7 @@ Without a terminal, the demo fails a backend, a node and a region by itself. It 
 It has no Valkey, so the jobs of a lost region wait until that region returns.
 
 With --replay, all four answers come from the same plain backend through a route with replay.
+Below them, a slow tool runs as a job, and its result arrives in a chat even if you close the tab.
 
 Try next: aquifer proxy --help
 `

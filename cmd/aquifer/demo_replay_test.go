@@ -76,6 +76,29 @@ func TestReplayDemoReplaysAnAnswerAfterACut(t *testing.T) {
 	}
 }
 
+func TestReplayDemoDeliversAToolsResultToAChatThatOpensLater(t *testing.T) {
+	t.Parallel()
+	c := start(t, (*exec.Cmd).StdoutPipe, []string{"TMPDIR=" + emptyTemp(t)}, "demo", "--replay")
+	page := regexp.MustCompile(`http://127\.0\.0\.1:\d+`).FindString(c.line("Open "))
+	resp, err := http.Post(page+"/ask", "", http.NoBody)
+	if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusOK {
+		t.Fatalf("the question got %v, %v", resp, err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	options := &websocket.DialOptions{Subprotocols: []string{protocol.Subprotocol}}
+	conn, _, err := websocket.Dial(ctx, page+"/ws?aqueduct_session_id=tools", options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.CloseNow()
+	for _, want := range []string{"The tool started", "The tool finished"} {
+		if got := nextDemoEvent(ctx, conn); !strings.Contains(got, want) {
+			t.Fatalf("the chat got %s, want %q", got, want)
+		}
+	}
+}
+
 const demoSecret = "0123456789abcdef0123456789abcdef"
 
 // openDemoAnswer checks the start of a streamed answer, and returns its rest.

@@ -15,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/loopback"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
 const (
@@ -22,9 +23,13 @@ const (
 	cutDuration  = 3 * time.Second
 )
 
+const replayRoute = `routes:
+  chat: {url: %q, listen: %q, replay: true, login_path: /me, login_field: id, session_path: /ws, session_backend: none}
+`
+
 const replayIntro = `Open http://%s/
 The page streams one answer through fetch and through a WebSocket, each with and without Aquifer's script.
-Cut the network while they stream. Press Ctrl-C to stop.
+Cut the network while they stream. Then run the slow tool, close the tab, and open it again. Press Ctrl-C to stop.
 `
 
 const replayAnswer = `An aquifer is a layer of rock, gravel or sand that holds water in its pores and cracks. Rain soaks into the ground,
@@ -45,11 +50,17 @@ func Replay(ctx context.Context, dir string, stdout io.Writer) (err error) {
 		return err
 	}
 	defer backend.Close()
-	n, err := startNode(ctx, dir, fmt.Sprintf("routes:\n  chat: {url: %q, listen: %q, replay: true}\n", "http://"+backend.Addr, loopback.FreePort))
+	n, err := startNode(ctx, dir, fmt.Sprintf(replayRoute, "http://"+backend.Addr, loopback.FreePort))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, n.Stop()) }()
+	api, err := client.New(n.URL, nil)
+	if err != nil {
+		return err
+	}
+	api.Token = "" // AQUIFER_TOKEN is for another node
+	serveToolChat(site, "http://"+backend.Addr, api)
 	network, err := startRelay(ctx, n.RouteAddr("chat").String())
 	if err != nil {
 		return err
