@@ -12,6 +12,8 @@ const START = "0-0";
 const MAX_ID_BYTES = 256;
 // The node repeats a maybe_executed report only until a pong proves its receipt, so only recent reports can come again.
 const MAX_REPORTS = 10_000;
+// More messages than a node has on their way to its store.
+const MAX_RELAYED = 10_000;
 // How long a connection without traffic must last to reset the backoff.
 const HEALTHY_AFTER_MS = 10_000;
 // The standard WebSocket hides a rejected handshake's response. The client then assumes the node's usual Retry-After.
@@ -1208,6 +1210,8 @@ export class ResumingWebSocket extends SocketBase {
   #disconnected(cause) {
     const code = cause instanceof CloseError ? cause.code : 0;
     if (code >= 3000 && code === this.#closing?.code) throw cause; // the echo
+    // Resuming from an unrecorded message would skip what was recorded meanwhile.
+    if (this.#persists && this.history.unavailable && !this.#backlog) throw new LossError(cause.message);
     const mayBeRefusal = this.#outage && (code === 1006 || cause instanceof NoNodeError);
     this.#online = false;
     this.#standIn?.disconnected();
@@ -1364,6 +1368,8 @@ class HistoryTracker {
   #until; // the page has what follows it; undefined until the first replay
   /** @type {Promise<unknown>} */
   #paging = Promise.resolve(); // the last call of earlier
+  /** @type {Set<string> | null} */
+  #relayed = null; // a connection's first messages after its store has failed, which may be recorded all the same
 
   /**
    * @param {ResumingOptions} options
@@ -1382,7 +1388,7 @@ class HistoryTracker {
 
   /** @param {Message | undefined} replaying The first status of a new backend connection, unless that is unrecorded. */
   begin(replaying) {
-    if (!replaying) return;
+    if (!replaying) return this.#update({ unavailable: true });
     const { stream_id: start, oldest, earlier } = replaying;
     const skips = this.cursor !== START && start !== undefined && start !== this.cursor;
     if (skips) this.#update({ lost: true });
@@ -1398,13 +1404,20 @@ class HistoryTracker {
    */
   advance(message) {
     const { type, state, reason, stream_id: cursor = START } = message;
+    if (state === "unrecorded" && !this.state.unavailable) this.#relayed = new Set();
     if (state === "replaying" || state === "unrecorded") this.#update({ unavailable: state === "unrecorded" });
     if (reason === "transcript_lost") this.#update({ lost: true });
-    if (type === "status" || this.state.unavailable) return hasContent(message);
+    if (type === "status") return false;
+    const key = `${message.generation} ${message.message_id}`;
+    if (this.state.unavailable) {
+      if (this.#relayed && this.#relayed.size < MAX_RELAYED) this.#relayed.add(key);
+      return hasContent(message);
+    }
+    if (type === "loss") this.#relayed = null;
     // The node replays everything if a restore has undone the cursor. A node of v0.12.0 always does.
     if (epochOf(cursor) === epochOf(this.cursor) && !isAfter(cursor, this.cursor)) return false;
     this.cursor = cursor;
-    return hasContent(message);
+    return hasContent(message) && !this.#relayed?.has(key);
   }
 
   /** @param {number} count */

@@ -167,6 +167,19 @@ test("reconnect gets the history once it is available", async (t) => {
   assert.deepEqual(f.ws.history, { ...WHOLE, earlier: true });
 });
 
+test("reconnect neither skips nor repeats what the store got while it seemed to fail", async (t) => {
+  const f = start(t, { session: "s", reconnect: true });
+  await f.connect(event(1, "1"));
+  f.receive(status("unrecorded", { stream_id: "3-0" }), event(2, "2").replace("7-2", "3-1"));
+  assert.deepEqual(await f.events(), ["2"]);
+  f.drop(1012);
+  await reopen(f);
+  assert.equal(position(f), "from=7-1");
+  const afterRestart = event(2, "5").replace("7-2", "7-5");
+  const entries = [event(2, "2"), appended(3, "job:j"), loss(4, "store_unavailable"), afterRestart];
+  assert.deepEqual(await connect(f, { stream_id: "7-1" }, ...entries), ["3", "5"]);
+});
+
 test("reconnect backs off from a backend that closes at once", async (t) => {
   const f = start(t, { session: "s", reconnect: true });
   const since = f.now;

@@ -6,6 +6,7 @@ var TOKEN_PREFIX = "aqueduct.token.";
 var START = "0-0";
 var MAX_ID_BYTES = 256;
 var MAX_REPORTS = 1e4;
+var MAX_RELAYED = 1e4;
 var HEALTHY_AFTER_MS = 1e4;
 var HIDDEN_RETRY_AFTER_MS = 1e3;
 var MAX_UNAVAILABLE_DOUBLINGS = 4;
@@ -1067,6 +1068,7 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
   #disconnected(cause) {
     const code = cause instanceof CloseError ? cause.code : 0;
     if (code >= 3e3 && code === this.#closing?.code) throw cause;
+    if (this.#persists && this.history.unavailable && !this.#backlog) throw new LossError(cause.message);
     const mayBeRefusal = this.#outage && (code === 1006 || cause instanceof NoNodeError);
     this.#online = false;
     this.#standIn?.disconnected();
@@ -1213,6 +1215,9 @@ var HistoryTracker = class {
   /** @type {Promise<unknown>} */
   #paging = Promise.resolve();
   // the last call of earlier
+  /** @type {Set<string> | null} */
+  #relayed = null;
+  // a connection's first messages after its store has failed, which may be recorded all the same
   /**
    * @param {ResumingOptions} options
    * @param {(parameters: string[]) => Options} pageOptions Returns the options of a Session that reads one page.
@@ -1228,7 +1233,7 @@ var HistoryTracker = class {
   }
   /** @param {Message | undefined} replaying The first status of a new backend connection, unless that is unrecorded. */
   begin(replaying) {
-    if (!replaying) return;
+    if (!replaying) return this.#update({ unavailable: true });
     const { stream_id: start, oldest, earlier } = replaying;
     const skips = this.cursor !== START && start !== void 0 && start !== this.cursor;
     if (skips) this.#update({ lost: true });
@@ -1243,12 +1248,19 @@ var HistoryTracker = class {
    */
   advance(message) {
     const { type, state, reason, stream_id: cursor = START } = message;
+    if (state === "unrecorded" && !this.state.unavailable) this.#relayed = /* @__PURE__ */ new Set();
     if (state === "replaying" || state === "unrecorded") this.#update({ unavailable: state === "unrecorded" });
     if (reason === "transcript_lost") this.#update({ lost: true });
-    if (type === "status" || this.state.unavailable) return hasContent(message);
+    if (type === "status") return false;
+    const key = `${message.generation} ${message.message_id}`;
+    if (this.state.unavailable) {
+      if (this.#relayed && this.#relayed.size < MAX_RELAYED) this.#relayed.add(key);
+      return hasContent(message);
+    }
+    if (type === "loss") this.#relayed = null;
     if (epochOf(cursor) === epochOf(this.cursor) && !isAfter(cursor, this.cursor)) return false;
     this.cursor = cursor;
-    return hasContent(message);
+    return hasContent(message) && !this.#relayed?.has(key);
   }
   /** @param {number} count */
   earlier(count) {
