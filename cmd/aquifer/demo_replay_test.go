@@ -81,7 +81,7 @@ func TestReplayDemoDeliversAToolsResultToAChatThatOpensLater(t *testing.T) {
 	c := start(t, (*exec.Cmd).StdoutPipe, []string{"TMPDIR=" + emptyTemp(t)}, "demo", "--replay")
 	page := regexp.MustCompile(`http://127\.0\.0\.1:\d+`).FindString(c.line("Open "))
 	resp, err := http.Post(page+"/ask", "", http.NoBody)
-	if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusOK {
+	if err != nil || resp.Body.Close() != nil || resp.StatusCode != http.StatusAccepted {
 		t.Fatalf("the question got %v, %v", resp, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -3,7 +3,6 @@ package sessions_test
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -147,7 +146,7 @@ func awaitChat(t *testing.T, tab context.Context, lines ...string) {
 	for start := time.Now(); ; <-time.After(100 * time.Millisecond) {
 		got := evaluate(t, tab, shown)
 		if got == strings.Join(lines, "|") {
-			t.Log(fmt.Sprintf("%q after", lines), time.Since(start).Round(time.Millisecond))
+			t.Logf("%q after %v", lines, time.Since(start).Round(time.Millisecond))
 			return
 		}
 		if time.Since(start) > patience || strings.Count(got, "Tool:") > 1 {

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"iter"
 	"net/http"
 	"net/url"
@@ -49,7 +48,7 @@ func (a *Appended) valid() bool { return a.StreamID != "" }
 // messageID. It is safe to repeat after any error, because the ID prevents a second message.
 func (c *Client) Append(ctx context.Context, to SessionName, messageID string, payload json.RawMessage) (Appended, error) {
 	if !json.Valid(payload) {
-		return Appended{}, fault.New(fault.Invalid, fmt.Sprintf("payload must be one JSON value, got %.64q", payload))
+		return Appended{}, fault.New(fault.Invalid, "payload must be one JSON value, got %.64q", payload)
 	}
 	body := map[string]any{"message_id": messageID, "payload": payload}
 	q := request{method: http.MethodPost, path: "/websocket/messages", query: to.params(), body: body}
@@ -115,7 +114,7 @@ func (c *Client) Sessions(ctx context.Context, query SessionQuery) iter.Seq2[Ses
 		}
 		if slices.Sort(missing); len(missing) > 0 {
 			names := strings.Join(slices.Compact(missing), ", ")
-			yield(Session{}, fault.New(fault.Unavailable, "the list lacks the sessions of "+names))
+			yield(Session{}, fault.New(fault.Unavailable, "the list lacks the sessions of %s", names))
 		}
 	}
 }

@@ -35,6 +35,8 @@ func serveToolChat(site *http.ServeMux, siteURL string, node *client.Client) {
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
 		}
+		w.WriteHeader(http.StatusAccepted)
 	})
 }
