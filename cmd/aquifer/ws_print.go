@@ -43,6 +43,7 @@ func describeEnvelope(e protocol.Envelope) string {
 	add(e.Detail != "", "%s", e.Detail)
 	add(e.Epoch != "", "epoch %s", e.Epoch)
 	add(!e.Oldest.IsZero(), "trimmed before %s", e.Oldest)
+	add(e.Earlier > 0, "%d earlier", e.Earlier)
 	add(e.Position > 0, "position %d", e.Position)
 	add(e.RetryAfterMS > 0, "retry in %s", formatEstimate(e.RetryAfterMS))
 	return strings.Join(parts, "  ")

@@ -21,14 +21,14 @@ func (s *socket) dial(ctx context.Context) (*websocket.Conn, error) {
 	query.Set(protocol.ParamSessionID, cfg.SessionID)
 	switch cursor := s.client.Cursor(); {
 	case cursor.IsZero() && !cfg.From.IsZero():
-		query.Set("from", cfg.From.String())
+		query.Set(protocol.ParamFrom, cfg.From.String())
 	case cursor.IsZero() && cfg.Last > 0:
-		query.Set("last", strconv.Itoa(cfg.Last))
+		query.Set(protocol.ParamLast, strconv.Itoa(cfg.Last))
 	default:
 		query.Set(protocol.ParamAfter, cursor.String())
 	}
 	if cfg.Inbox {
-		query.Set("backend", "none")
+		query.Set(protocol.ParamBackend, protocol.BackendNone)
 	}
 	query.Set(protocol.ParamHeartbeat, "true")
 	if cfg.AllowUnrecorded {
