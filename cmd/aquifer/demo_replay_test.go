@@ -97,6 +97,8 @@ func TestReplayDemoDeliversAToolsResultToAChatThatOpensLater(t *testing.T) {
 			t.Fatalf("the chat got %s, want %q", got, want)
 		}
 	}
+	c.signal(syscall.SIGINT)
+	c.wait()
 }
 
 const demoSecret = "0123456789abcdef0123456789abcdef"
