@@ -64,6 +64,8 @@ type Hop struct {
 	From string
 	// Sealed reports whether a signature authenticates From. It is always false without a secret.
 	Sealed bool
+	// signature is that of the request, to which a signed response is bound.
+	signature string
 	// Forwarded reports whether the request was forwarded, in which case this node must not forward it again.
 	Forwarded bool
 	// Tried lists the members that the sender found unusable. Decide reports whether the sender asks this node to verify that it

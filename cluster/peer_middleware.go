@@ -101,6 +101,7 @@ func (g *peerAuth) authenticate(w http.ResponseWriter, r *http.Request) (*http.R
 	}
 	hop, ok := parseHop(r.Header)
 	hop.Sealed = true
+	hop.signature = r.Header.Get(signatureHeader)
 	r = stripPeerHeaders(r, hop, ok)
 	r.Body = io.NopCloser(&net.Buffers{body}) // drops the body once it is read, because the request may then wait for minutes
 	return r, nil

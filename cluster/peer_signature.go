@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -33,25 +34,43 @@ var (
 // every peer.
 type Seal struct {
 	self    string
-	secrets [][]byte
+	secrets *atomic.Pointer[[][]byte] // shared by the copies of a Seal; nil without a secret
 }
 
 // NewSeal returns the Seal of the node with ID self. The first secret signs, and all secrets verify. To rotate a secret without
 // downtime, append the new one on every node, then move it to the front, then remove the old one. Without secrets, the Seal
 // trusts every peer.
 func NewSeal(self string, secrets ...string) (Seal, error) {
-	s := Seal{self: self}
-	for _, secret := range secrets {
-		if len(secret) < minSecretBytes {
-			return Seal{}, fmt.Errorf("a peer secret must have at least %d bytes, got %d", minSecretBytes, len(secret))
-		}
-		s.secrets = append(s.secrets, []byte(secret))
+	if len(secrets) == 0 {
+		return Seal{self: self}, nil
+	}
+	s := Seal{self: self, secrets: new(atomic.Pointer[[][]byte])}
+	if err := s.SetSecrets(secrets...); err != nil {
+		return Seal{}, err
 	}
 	return s, nil
 }
 
+// SetSecrets replaces the secrets of s and of its copies. It cannot turn signatures on or off. After an error nothing has changed.
+func (s Seal) SetSecrets(secrets ...string) error {
+	if !s.Enforced() || len(secrets) == 0 {
+		return errors.New("only a restart can set the first peer secret or remove the last")
+	}
+	var list [][]byte
+	for _, secret := range secrets {
+		if len(secret) < minSecretBytes {
+			return fmt.Errorf("a peer secret must have at least %d bytes, got %d", minSecretBytes, len(secret))
+		}
+		list = append(list, []byte(secret))
+	}
+	s.secrets.Store(&list)
+	return nil
+}
+
 // Enforced reports whether a secret is configured.
-func (s Seal) Enforced() bool { return len(s.secrets) > 0 }
+func (s Seal) Enforced() bool { return s.secrets != nil }
+
+func (s Seal) signingSecret() []byte { return (*s.secrets.Load())[0] }
 
 // Sign signs a request to the node with ID to, which is empty if the sender does not know the receiver. body is the complete
 // request body. The signature covers these values, one per line: the version, method, path with query, sender, receiver, time in
@@ -73,7 +92,7 @@ func (s Seal) SignHash(r *http.Request, to string, sum [sha256.Size]byte) {
 	}
 	h[timeHeader] = []string{strconv.FormatInt(time.Now().UnixMilli(), 10)}
 	h[bodyHeader] = []string{hex.EncodeToString(sum[:])}
-	h[signatureHeader] = []string{signatureVersion + hex.EncodeToString(mac(s.secrets[0], r))}
+	h[signatureHeader] = []string{signatureVersion + hex.EncodeToString(mac(s.signingSecret(), r))}
 }
 
 // address names the sender and the receiver of a request.
@@ -124,7 +143,7 @@ func (s Seal) misdirected(r *http.Request) bool {
 }
 
 func (s Seal) matchesAnySecret(r *http.Request, signature []byte) bool {
-	return slices.ContainsFunc(s.secrets, func(secret []byte) bool { return hmac.Equal(signature, mac(secret, r)) })
+	return slices.ContainsFunc(*s.secrets.Load(), func(secret []byte) bool { return hmac.Equal(signature, mac(secret, r)) })
 }
 
 // verifyBody returns ErrSealBody if body does not match the signed hash.
@@ -134,4 +153,25 @@ func verifyBody(r *http.Request, body []byte) error {
 		return ErrSealBody
 	}
 	return nil
+}
+
+// SignResponse signs text in the header of the response to r, which has passed through NewGate. The signature is valid only for r.
+func (s Seal) SignResponse(header http.Header, r *http.Request, text string) {
+	if hop, _ := HopOf(r); hop.Sealed {
+		header.Set(signatureHeader, responseSignature(s.signingSecret(), hop.signature, text))
+	}
+}
+
+// VerifyResponse reports whether a peer has signed text in the header of its response to r, which s has signed.
+func (s Seal) VerifyResponse(header http.Header, r *http.Request, text string) bool {
+	return s.Enforced() && slices.ContainsFunc(*s.secrets.Load(), func(secret []byte) bool {
+		want := responseSignature(secret, r.Header.Get(signatureHeader), text)
+		return hmac.Equal([]byte(header.Get(signatureHeader)), []byte(want))
+	})
+}
+
+func responseSignature(secret []byte, request, text string) string {
+	m := hmac.New(sha256.New, secret)
+	m.Write([]byte("response\n" + request + "\n" + text)) // the text of a request starts with signatureVersion
+	return signatureVersion + hex.EncodeToString(m.Sum(nil))
 }

@@ -19,6 +19,7 @@ import (
 //   - section starts a new section of the reference.
 //   - provider names the membership providers that use a cluster setting, unless all do.
 //   - secret:"true" hides the value in all output. secret:"url" hides only the credentials, parameter values and fragment of a URL.
+//     FromEnv also reads either kind from the file that NAME_FILE names.
 type Config struct {
 	Listen     string `section:"Node" env:"AQUIFER_LISTEN" default:":$PORT" unit:"host:port" doc:"Address on which the API listens."`
 	Port       int    `env:"PORT" envDefault:"8080" min:"1" max:"65535" doc:"Port of the API when AQUIFER_LISTEN is not set."`

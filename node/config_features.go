@@ -83,7 +83,8 @@ type ClusterConfig struct {
 	IdleSecs        int      `env:"AQUIFER_CLUSTER_ASSIGNMENT_IDLE_SECONDS" provider:"valkey" envDefault:"300" unit:"s" min:"1" max:"86400" doc:"valkey: how long a tenant stays assigned to its owner after its last request."`
 	PeerSecret      []string `env:"AQUIFER_PEER_SECRET" unit:"secrets" secret:"true" doc:"Comma-separated secrets of at least 16 bytes that authenticate nodes to each other. The first secret signs, and a signature from any of them is accepted. Without a secret, any client in AQUIFER_TRUSTED_NETWORKS can pose as another node."`
 
-	// FromEnv applies these two to PeerSecret. A program sets PeerSecret itself.
+	// FromEnv applies these three to PeerSecret. A program sets PeerSecret itself.
+	PeerSecretFile   string `env:"AQUIFER_PEER_SECRET_FILE" unit:"path" doc:"File with the peer secrets, one on each line, in place of AQUIFER_PEER_SECRET. The first signs. SIGHUP reloads it."`
 	SpareSecret      string `env:"AQUIFER_PEER_SECRET_SPARE" unit:"secret" secret:"true" doc:"One more secret that the node accepts besides those in AQUIFER_PEER_SECRET. Use it to rotate a secret that you cannot read back, as on Fly.io."`
 	SpareSecretSigns bool   `env:"AQUIFER_PEER_SECRET_SPARE_SIGNS" envDefault:"false" doc:"Signs with AQUIFER_PEER_SECRET_SPARE instead of the first secret in AQUIFER_PEER_SECRET."`
 
@@ -103,9 +104,9 @@ const (
 // RegionsConfig configures the redirect of /proxy requests to other regions. It is off unless Provider, Static or
 // FlyRegions is set.
 type RegionsConfig struct {
-	Self                string   `section:"Regions" env:"AQUIFER_REGION" default:"FLY_REGION" doc:"Name of this node's region."`
+	Self                string   `section:"Regions" env:"AQUIFER_REGION" default:"FLY_REGION" doc:"Name of this node's region. Gossip ignores the nodes of other regions."`
 	Provider            string   `env:"AQUIFER_REGION_PROVIDER" default:"static with AQUIFER_REGIONS, fly-dns with AQUIFER_FLY_REGIONS, else off" doc:"How the other regions are found: static, fly-dns or fly-machines. See docs/operate/regions.md."`
-	Static              []string `env:"AQUIFER_REGIONS" unit:"region=URL" doc:"static: comma-separated list of the regions. Repeat a name to list several of its nodes."`
+	Static              []string `env:"AQUIFER_REGIONS" unit:"region=URL" doc:"static: comma-separated seeds of the regions. Repeat a name for several seeds. With a peer secret, the node learns each region's other members."`
 	FlyRegions          []string `env:"AQUIFER_FLY_REGIONS" unit:"regions" doc:"fly-dns and fly-machines: comma-separated regions to use. Empty means all regions of the app."`
 	PollSeconds         int      `env:"AQUIFER_FLY_POLL_INTERVAL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time between two rounds of discovery and latency checks, with any provider."`
 	MaxHops             int      `env:"AQUIFER_REDIRECT_MAX_HOPS" envDefault:"3" unit:"regions" min:"1" max:"16" doc:"How many other regions one request may try."`

@@ -84,6 +84,7 @@ func FromEnv(environ []string, hostname string) (Config, []Warning, error) {
 	var c Config
 	var r, dropped, reduced, checked settings.Report // separate, because the findings are listed in another order than they arise
 	vars, all := settings.Variables(environ), settings.Of(&c)
+	all.ReadSecretFiles(vars, &r)
 	dropInvalidTracing(vars, &dropped)
 	all.Read(vars, &r)
 	c.complete(vars, hostname)
@@ -94,6 +95,7 @@ func FromEnv(environ []string, hostname string) (Config, []Warning, error) {
 		if p.Name == "AQUIFER_NODE_ID" && vars[p.Name] == "" && vars["AQUIFER_CLUSTER_SELF_ID"] != "" {
 			checked.Problems[i].Name = "AQUIFER_CLUSTER_SELF_ID" // the node ID was derived from this variable
 		}
+		checked.Problems[i].Name = all.Source(vars, checked.Problems[i].Name)
 	}
 	r.Merge(checked)
 

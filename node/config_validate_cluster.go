@@ -43,7 +43,7 @@ func (c *Config) checkCluster(r *settings.Report) {
 		r.AddError("AQUIFER_CLUSTER_GOSSIP_BIND", gossip.CheckBind(m.GossipBind))
 		r.AddError("AQUIFER_CLUSTER_GOSSIP_ADVERTISE", gossip.CheckAdvertise(m.GossipAdvertise))
 		if validSoFar() {
-			_, err = gossip.New(gossip.Config{Self: m.self()}, gossip.Deps{}) // fails if the node metadata is too large to gossip
+			_, err = gossip.New(gossip.Config{Self: m.self(), Region: c.Regions.Self}, gossip.Deps{}) // checks the metadata's size
 			r.AddError("AQUIFER_CLUSTER_SELF_ADDR", err)
 		}
 	case providerValkey:

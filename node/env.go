@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/network/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
@@ -33,6 +34,7 @@ type env struct {
 
 	authorities authorities
 	networks    auth.Networks
+	seal        cluster.Seal // signs the messages between nodes; a reload may change its secrets
 
 	draining atomic.Bool
 	via      atomic.Pointer[routes.Service] // nil until the routes exist
@@ -44,6 +46,7 @@ func newEnv(cfg Config, deps Deps) *env {
 	if deps.Dial == nil || deps.LookupIP != nil { // a Dial alone may resolve names in its own way
 		e.followIP = e.deps.LookupIP
 	}
+	e.seal, _ = cluster.NewSeal(cfg.memberID(), cfg.Cluster.PeerSecret...) // Validate checks them if the node has peers
 	e.conns = e.newConnLimiter()
 	return e
 }

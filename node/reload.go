@@ -43,6 +43,7 @@ type reloader struct {
 	// A reload changes these, and the routes and tokens of env.
 	certificate atomic.Pointer[certificate]     // nil without TLS
 	revocations atomic.Pointer[revocation.List] // nil without tokens
+	peerSecrets atomic.Pointer[[]string]        // those of env.seal
 	ports       *ports.Set
 	pools       *pool.Registry   // set before env.via
 	targets     *targets.Service // likewise
@@ -54,18 +55,21 @@ type reloadOptions struct{ force, keepChecking bool }
 // The values of the metric label source.
 const sourceConfig, sourceCertificate, sourceAuthorities, sourceTokens = "config", "certificate", "authorities", "tokens"
 
+const sourcePeerSecret = "peer_secret"
+
 func newReloader(e *env, routePorts *ports.Set) *reloader {
 	l := &reloader{
 		env: e, ports: routePorts,
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "aquifer_reload_failures_total",
-			Help: "Reloads that kept the previous contents of a file, by source: config, certificate, authorities, tokens.",
+			Help: "Reloads that kept the previous contents of a file, by source: config, certificate, authorities, tokens, peer_secret.",
 		}, []string{"source"}),
 		failed: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "aquifer_reload_failed", Help: "1 if the latest reload of the source has failed, and otherwise 0.",
 		}, []string{"source"}),
 	}
-	for _, source := range []string{sourceConfig, sourceCertificate, sourceAuthorities, sourceTokens} {
+	l.peerSecrets.Store(&e.cfg.Cluster.PeerSecret)
+	for _, source := range []string{sourceConfig, sourceCertificate, sourceAuthorities, sourceTokens, sourcePeerSecret} {
 		l.failures.WithLabelValues(source)
 		l.record(source, nil)
 	}
@@ -86,6 +90,7 @@ func (l *reloader) reloadSources(o reloadOptions) []reloadSource {
 		{sourceCertificate, l.cfg.TLS.enabled(), func() ([]settings.Warning, error) { return nil, l.loadCertificate() }},
 		{sourceAuthorities, l.authorities.configured(), l.loadAuthorities},
 		{sourceTokens, l.cfg.Auth.hasFiles(), l.reloadTokens},
+		{sourcePeerSecret, l.cfg.Cluster.PeerSecretFile != "", l.reloadPeerSecrets},
 		{sourceConfig, l.cfg.ConfigPath != "", func() ([]settings.Warning, error) { return l.reloadTargets(o) }},
 	}
 }

@@ -81,7 +81,7 @@ func (l *reloader) compareMembers(ctx context.Context) (differing, unknown []str
 
 // addDriftMonitor registers the comparison of the node's configuration with those of the other members.
 func (l *reloader) addDriftMonitor(members *membership.Cluster) {
-	monitor := drift.NewMonitor(l.cfg.memberID(), members, l.cfg.Cluster.PeerSecret)
+	monitor := drift.NewMonitor(l.cfg.memberID(), members)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.fileSum = l.cfg.fileSum()
@@ -102,14 +102,14 @@ func (l *reloader) addDriftMonitor(members *membership.Cluster) {
 func (l *reloader) updateDigest() {
 	if monitor, tokens := l.drift.Load(), l.tokens.Load(); monitor != nil && tokens != nil {
 		tokenSum := tokens.Sum()
-		monitor.Set(slices.Concat(l.fileSum[:], tokenSum[:]))
+		monitor.Set(*l.peerSecrets.Load(), slices.Concat(l.fileSum[:], tokenSum[:]))
 	}
 }
 
 // regionDigests returns the value of diagnosis.Checks.Digests. One file gives each region its own backends if their URLs have
 // {region}, so the file has a second digest, without the region's name.
 func (l *reloader) regionDigests() map[string][]string {
-	digests := func(sum [sha256.Size]byte) []string { return drift.Digests(l.cfg.Cluster.PeerSecret, sum[:]) }
+	digests := func(sum [sha256.Size]byte) []string { return drift.Digests(*l.peerSecrets.Load(), sum[:]) }
 	applied := cmp.Or(l.applied.Load(), &l.cfg)
 	neutral := *applied
 	neutral.Routes = convertValues(applied.Routes, func(r Route) Route {

@@ -79,7 +79,7 @@ func (w *peerWiring) addCluster(ctx context.Context) error {
 		Answers:    func() *answers.Table { return w.via.Load().Answers() },
 		PoolURLs:   w.pool.registry.MemberURLs,
 		RouteOf:    batches.RouteOf, Draining: w.draining.Load, Full: w.storage.full, MemoryLimit: w.memoryLimit(), LastNodes: lastNodes,
-		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, PeerSecrets: c.PeerSecret, PruneTTL: c.PruneTTL(),
+		Provider: provider, ProviderName: c.Provider, SelfID: c.SelfID, Seal: w.seal, PruneTTL: c.PruneTTL(),
 		DirectTimeout: w.cfg.Proxy.DirectTimeout(), MaxBodyBytes: w.cfg.peerBodyBytes(), MaxIdleConns: w.idleConns(),
 		Dial: w.deps.Dial, LookupIP: w.followIP, Authorities: w.authorities.system, Reach: w.transport.reach, Census: &w.census,
 		Logger: w.deps.Logger, Registerer: w.deps.Registry,
@@ -168,7 +168,7 @@ func (w *peerWiring) newMemberProvider(tenants *membership.ActiveTenants, wasAlo
 		keys, err := c.gossipKeys()
 		return membership.Gossip(gossip.Config{
 			Self: c.self(), Bind: c.GossipBind, Advertise: c.GossipAdvertise, Join: c.Join, Keys: keys, Load: tenants.Count,
-			WasAlone: wasAlone, Admit: w.networks.Admit,
+			Region: w.cfg.Regions.Self, WasAlone: wasAlone, Admit: w.networks.Admit,
 		}, gossip.Deps{Network: w.deps.Gossip, Logger: w.deps.Logger, Registerer: w.deps.Registry}), err
 	case providerValkey:
 		return membership.Valkey(valkey.Config{

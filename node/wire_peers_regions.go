@@ -74,10 +74,6 @@ func (w *peerWiring) addRegions(ctx context.Context) error {
 	if !c.enabled() {
 		return nil
 	}
-	signer, err := cluster.NewSeal(w.cfg.memberID(), w.cfg.Cluster.PeerSecret...)
-	if err != nil {
-		return err
-	}
 	pins, err := pinsOf(w.storage.local)
 	if err != nil {
 		return err
@@ -90,8 +86,8 @@ func (w *peerWiring) addRegions(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	w.pins, w.regionClient, w.regionSigner = pins, peers, signer
-	if w.regions, err = w.newRegionRouter(peers, signer, pins); err != nil {
+	w.pins, w.regionClient, w.regionSigner = pins, peers, w.seal
+	if w.regions, err = w.newRegionRouter(ctx, peers, pins); err != nil {
 		peers.Close()
 		return err
 	}
@@ -104,12 +100,12 @@ func (w *peerWiring) addRegions(ctx context.Context) error {
 		Close:     peers.Close,
 	}
 	if !w.cfg.Cluster.Enabled { // A cluster verifies signatures and logs the warning itself.
-		if !signer.Enforced() {
+		if !w.seal.Enforced() {
 			w.deps.Logger.Warn("AQUIFER_PEER_SECRET is not set: any client in AQUIFER_TRUSTED_NETWORKS can pose as a node of another region")
 		}
 		f.Wrap = func(next http.Handler) http.Handler {
 			return cluster.NewGate(next, cluster.GateConfig{
-				Seal: signer, MaxBodyBytes: w.cfg.peerBodyBytes(), Logger: w.deps.Logger, Registerer: w.deps.Registry,
+				Seal: w.seal, MaxBodyBytes: w.cfg.peerBodyBytes(), Logger: w.deps.Logger, Registerer: w.deps.Registry,
 			})
 		}
 	}
@@ -117,15 +113,20 @@ func (w *peerWiring) addRegions(ctx context.Context) error {
 	return nil
 }
 
-func (w *peerWiring) newRegionRouter(peers *egress.Client, signer cluster.Seal, pins redirect.Pins) (*redirect.Router, error) {
+func (w *peerWiring) newRegionRouter(ctx context.Context, peers *egress.Client, pins redirect.Pins) (*redirect.Router, error) {
 	provider, err := w.newRegionProvider(peers)
 	if err != nil {
 		return nil, err
 	}
 	w.listing.Provider = provider
 	c := w.cfg.Regions
+	var remembered []redirect.Region
+	if w.storage.pairs != nil {
+		remembered = membership.StoredRegionMembers(ctx, w.storage.pairs)
+	}
 	return redirect.New(redirect.Config{
-		Self: c.Self, NodeID: w.cfg.memberID(), Provider: &w.listing, ProviderName: c.provider(), Pins: pins, Seal: signer, Dial: peers.Dial,
+		Self: c.Self, NodeID: w.cfg.memberID(), Provider: &w.listing, ProviderName: c.provider(), Pins: pins, Seal: w.seal, Dial: peers.Dial,
+		ListsSeeds: c.provider() == regionsStatic, Remembered: remembered, Members: w.members,
 		PollInterval: seconds(c.PollSeconds), HopTimeout: w.cfg.Proxy.DirectTimeout() + hopMargin, MaxRegions: c.MaxHops,
 		GateCooldown: seconds(c.GateCooldownSeconds), RetryAfter: seconds(c.RetryAfterSeconds),
 		PinTTL:          max(w.cfg.QueuedTTL()+max(w.cfg.FailedTTL(), w.cfg.CompletedTTL()), w.cfg.keyRetention()),
@@ -155,6 +156,9 @@ func (w *peerWiring) newRegionProvider(peers *egress.Client) (redirect.Provider,
 func (w *peerWiring) runRegions(ctx context.Context, router *redirect.Router, pins redirect.Pins) error {
 	var group errgroup.Group
 	group.Go(func() error { return router.Run(ctx) })
+	if w.storage.pairs != nil {
+		group.Go(func() error { membership.KeepRegionMembers(ctx, w.storage.pairs, router); return nil })
+	}
 	if pins, ok := pins.(*pebblestore.Pins); ok {
 		for ctxtime.Sleep(ctx, time.Minute) {
 			if _, err := pins.Expire(ctx, time.Now()); err != nil && ctx.Err() == nil {

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/version"
 	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -126,10 +125,6 @@ func (w *reportWiring) addConsole() {
 
 // addFleet registers the routes under /fleet. A node without regions serves them too, because it may have a cluster.
 func (w *reportWiring) addFleet() error {
-	signer, err := cluster.NewSeal(w.cfg.memberID(), w.cfg.Cluster.PeerSecret...)
-	if err != nil {
-		return err
-	}
 	// Other nodes are usually at private addresses, which AQUIFER_EGRESS may forbid to jobs.
 	peers, err := w.newInternalClient()
 	if err != nil {
@@ -137,7 +132,7 @@ func (w *reportWiring) addFleet() error {
 	}
 	startedAt := time.Now().UnixMilli()
 	service := &fleet.Service{
-		NodeID: w.cfg.memberID(), Members: w.peers.members, Draining: w.draining.Load, Seal: signer, Transport: outbound.Transport{Client: peers},
+		NodeID: w.cfg.memberID(), Members: w.peers.members, Draining: w.draining.Load, Seal: w.seal, Transport: outbound.Transport{Client: peers},
 		Regions: w.peers.regions, Reload: w.reloads.reloadAndReport, Compare: w.reloads.compareMembers,
 		Peers: &w.peers.fanout, Listing: &w.peers.listing, Census: &w.peers.census, Checks: w.checks,
 		Load: func() fleet.Load {

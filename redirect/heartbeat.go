@@ -102,7 +102,7 @@ func (t *table) startProbes() (due []nodeAddr) {
 	defer t.mu.Unlock()
 	for region, nodes := range t.regions {
 		for _, e := range nodes {
-			if !e.probing {
+			if !e.probing && (!e.hidden || e.sinceProbe >= recheckInterval) {
 				e.probing, e.sinceProbe = true, 0
 				due = append(due, nodeAddr{region, e.url})
 			}

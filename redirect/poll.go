@@ -50,7 +50,13 @@ func (rt *Router) discover(ctx context.Context) bool {
 	defer cancel()
 	list, err := rt.cfg.Provider.Regions(bounded)
 	if err == nil {
+		first := !rt.table.discovered.Load()
 		rt.table.replace(list, rt.cfg.Self)
+		if first {
+			for _, r := range rt.cfg.Remembered {
+				rt.table.suggest(r)
+			}
+		}
 		return true
 	}
 	if ctx.Err() == nil {
@@ -94,7 +100,7 @@ func (rt *Router) backgroundProbe(ctx context.Context, n nodeAddr) {
 // probe requests GET /ready through send. If the node is ready, it records the round trip and marks the node as live.
 // The request is signed, so a node with another peer secret fails the probe.
 func (rt *Router) probe(ctx context.Context, n nodeAddr, send func(*http.Request) (*http.Response, error)) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.url+"/ready", http.NoBody)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.url+rt.probePath(), http.NoBody)
 	if err != nil {
 		return err
 	}
@@ -106,6 +112,9 @@ func (rt *Router) probe(ctx context.Context, n nodeAddr, send func(*http.Request
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxErrorBody))
+	if err := rt.learnMembers(n, req, resp.Header); err != nil {
+		return err
+	}
 	if resp.StatusCode != http.StatusOK {
 		return &notReadyError{resp.StatusCode, parseRejection(body).Error, resp.Header.Get(LoadHeader)}
 	}

@@ -34,6 +34,12 @@ type Config struct {
 	// ProviderName is shown in Status.
 	ProviderName string
 	Pins         Pins
+	// ListsSeeds says that the provider may list only some nodes of a region. The Router then learns the others, if Seal has a secret.
+	ListsSeeds bool
+	// Remembered is what Router.Learned returned before a restart.
+	Remembered []Region
+	// Members returns the node's own cluster, which it names to the other regions. It may be nil.
+	Members func() []cluster.Member
 	// Seal signs the requests to other regions.
 	Seal cluster.Seal
 	// Dial opens the connections to other regions. Nil uses a net.Dialer.
@@ -113,6 +119,9 @@ func New(c Config) (*Router, error) {
 	if c.Changed == nil {
 		c.Changed = func() {}
 	}
+	if c.Members == nil {
+		c.Members = func() []cluster.Member { return nil }
+	}
 	if c.Successor == nil {
 		c.Successor = func(string) string { return "" }
 	}
@@ -129,6 +138,7 @@ func New(c Config) (*Router, error) {
 	}
 	return &Router{
 		cfg: c, transport: wrapped, closeIdle: transport.closeIdle, metrics: newMetrics(c.Registerer), probed: make(chan struct{}),
+		table: table{learns: c.ListsSeeds},
 	}, nil
 }
 

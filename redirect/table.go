@@ -31,6 +31,10 @@ type endpoint struct {
 	requests   map[*openRequest]struct{}
 	// unlisted marks a node that discovery has dropped. It is never live, and is kept while it has open requests.
 	unlisted bool
+
+	learned bool       // the region has named it, and the provider has not
+	members memberList // of its last signed response
+	hidden  bool       // it is probed, but neither used nor shown; see review
 }
 
 func newEndpoint(url string) *endpoint {
@@ -41,6 +45,7 @@ func newEndpoint(url string) *endpoint {
 type table struct {
 	wasLive    atomic.Bool // a region has been live at some time
 	discovered atomic.Bool // replace has been called
+	learns     bool        // Config.ListsSeeds
 
 	mu           sync.Mutex // guards the fields below and the endpoints
 	regions      map[string][]*endpoint
@@ -63,7 +68,13 @@ func (t *table) replace(list []Region, self string) {
 				e = newEndpoint(url)
 			}
 			e.unlisted = false
+			e.learned = false
 			next[r.Name] = append(next[r.Name], e)
+		}
+		for _, e := range t.regions[r.Name] {
+			if e.learned {
+				next[r.Name] = append(next[r.Name], e)
+			}
 		}
 	}
 	for region, nodes := range t.regions {
@@ -106,6 +117,9 @@ func (t *table) update(region, url string, edit func(*endpoint)) (changed bool) 
 	isLive := func(e *endpoint) bool { return e.live }
 	before := slices.ContainsFunc(t.regions[region], isLive)
 	edit(e)
+	if t.learns {
+		t.review(region)
+	}
 	if e.live {
 		t.wasLive.Store(true)
 	}
@@ -132,7 +146,7 @@ func (e *endpoint) observe(roundTrip time.Duration, now time.Time) {
 }
 
 // comparePreference orders the nodes of a region: live ones with a heartbeat, other live ones, others that respond, then the
-// rest. Within each group the nearest comes first.
+// rest, then the hidden ones. Within each group the nearest comes first.
 func comparePreference(a, b *endpoint) int {
 	return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.latency, b.latency))
 }
@@ -141,6 +155,8 @@ func (e *endpoint) responds() bool { return e.live || e.unready }
 
 func (e *endpoint) rank() int {
 	switch {
+	case e.hidden:
+		return 4
 	case !e.responds():
 		return 3
 	case !e.live:
@@ -160,7 +176,7 @@ func (t *table) snapshot() map[string][]endpoint {
 	for name, endpoints := range t.regions {
 		list := make([]endpoint, 0, len(endpoints))
 		for _, e := range slices.SortedStableFunc(slices.Values(endpoints), comparePreference) {
-			if !e.unlisted {
+			if !e.unlisted && !e.hidden {
 				list = append(list, *e)
 			}
 		}

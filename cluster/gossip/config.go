@@ -24,8 +24,10 @@ const DefaultPort = 7946
 
 // Config identifies a node and says how it finds the other members.
 type Config struct {
-	// Self is this node. Members of other regions are ignored.
+	// Self is this node. Members with another Self.Region are ignored.
 	Self cluster.Member
+	// Region is the region of the node's fleet. Members that announce another are ignored, but not those that announce none.
+	Region string
 	// Bind is the IP address and port to listen on for UDP and TCP, such as ":7946" or "[fdaa::3]:7946". Without an IP address,
 	// the node listens on all interfaces. Empty means ":7946".
 	Bind string

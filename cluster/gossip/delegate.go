@@ -27,7 +27,7 @@ func (s *session) NodeMeta(limit int) []byte {
 	s.mu.Lock()
 	settled := s.settled
 	s.mu.Unlock()
-	b, err := s.v.codec.encode(nodeMeta{s.v.Roster().Self, s.started, settled})
+	b, err := s.v.codec.encode(nodeMeta{s.v.Roster().Self, s.started, settled, s.v.cfg.Region})
 	if err != nil || len(b) > limit {
 		// New has checked the size. Other nodes ignore a node without metadata.
 		s.v.deps.Logger.Error("cannot encode node metadata", "bytes", len(b), "limit", limit)
@@ -77,6 +77,12 @@ func (s *session) GetBroadcasts(int, int) [][]byte { return nil }
 
 // NotifyAlive rejects nodes from another region, and nodes without a usable or trusted address.
 func (s *session) NotifyAlive(n *memberlist.Node) error {
+	// A node with unreadable metadata stays in the gossip. It may run a later release, whose nodes need it to reach each other.
+	meta, err := s.v.codec.decode(n.Name, n.Meta)
+	if own := s.v.cfg.Region; own != "" && meta.region != "" && meta.region != own {
+		s.dropUpgraded(n)
+		return fmt.Errorf(foreignText+": %q, not %q", meta.region, own)
+	}
 	if n.Name == s.v.cfg.Self.ID {
 		return nil
 	}
@@ -87,12 +93,21 @@ func (s *session) NotifyAlive(n *memberlist.Node) error {
 	if s.v.cfg.checksAddresses() && !s.v.cfg.Admit(at.Addr()) { // a member with a wider list passes such a node on
 		return fmt.Errorf(untrustedText+": %s", at.Addr())
 	}
-	// A node with unreadable metadata stays in the gossip. It may run a later release, whose nodes need it to reach each other.
-	meta, err := s.v.codec.decode(n.Name, n.Meta)
 	if err == nil && meta.member.Region != s.v.cfg.Self.Region {
 		return fmt.Errorf(foreignText+": %q, not %q", meta.member.Region, s.v.cfg.Self.Region)
 	}
 	return nil
+}
+
+// dropUpgraded removes a node of another region that joined as v0.12.0, which announces none. If it has restarted without
+// leaving, it still responds to pings, so memberlist would keep it.
+func (s *session) dropUpgraded(n *memberlist.Node) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p, known := s.seen[n.Name]; known && p.region == "" && p.addr == addressOf(n.Addr, n.Port) {
+		delete(s.seen, n.Name)
+		s.publish()
+	}
 }
 
 // NotifyJoin records a node that has joined or rejoined.

@@ -26,6 +26,8 @@ type wireMeta struct {
 	Started int64 `cbor:"7,keyasint,omitempty"`
 	// Settled is true if the node's membership has settled. In an ID conflict, a settled node wins over an unsettled one.
 	Settled bool `cbor:"8,keyasint,omitempty"`
+	// FleetRegion is Config.Region. It cannot go into Region, because v0.12.0 rejects a member whose Region differs from its own.
+	FleetRegion string `cbor:"9,keyasint,omitempty"`
 }
 
 // nodeMeta is a node's decoded metadata.
@@ -33,6 +35,7 @@ type nodeMeta struct {
 	member  cluster.Member
 	started time.Time
 	settled bool
+	region  string // Config.Region
 }
 
 // formatVersion is the first byte of an encoded wireMeta or joinState. It changes only if an older release would misread the
@@ -73,7 +76,9 @@ func newCodec() (codec, error) {
 
 func (codec) encode(t nodeMeta) ([]byte, error) {
 	m := t.member
-	b, err := cbor.Marshal(wireMeta{m.Address, m.Region, m.State, m.Capacity, m.ActiveTenants, m.Version, t.started.UnixMilli(), t.settled})
+	b, err := cbor.Marshal(wireMeta{
+		m.Address, m.Region, m.State, m.Capacity, m.ActiveTenants, m.Version, t.started.UnixMilli(), t.settled, t.region,
+	})
 	return append([]byte{formatVersion}, b...), err
 }
 
@@ -97,7 +102,7 @@ func (c codec) decode(id string, b []byte) (nodeMeta, error) {
 		ID: id, Address: address, Region: k.Region, State: k.State,
 		Capacity: k.Capacity, ActiveTenants: k.Tenants, Version: k.Version,
 	}
-	return nodeMeta{m, time.UnixMilli(k.Started), k.Settled}, m.Check()
+	return nodeMeta{m, time.UnixMilli(k.Started), k.Settled, k.FleetRegion}, m.Check()
 }
 
 func (codec) encodeJoinState(r joinState) ([]byte, error) {
@@ -115,9 +120,9 @@ func (c codec) decodeJoinState(b []byte) (joinState, error) {
 }
 
 // checkSize returns an error if a member's metadata could exceed memberlist's size limit.
-func (c codec) checkSize(m cluster.Member) error {
+func (c codec) checkSize(m cluster.Member, region string) error {
 	m.State, m.ActiveTenants = cluster.Draining, math.MaxInt
-	b, err := c.encode(nodeMeta{m, time.UnixMilli(math.MaxInt64), true})
+	b, err := c.encode(nodeMeta{m, time.UnixMilli(math.MaxInt64), true, region})
 	if err == nil && len(b) > memberlist.MetaMaxSize {
 		err = fmt.Errorf("a node's address, region and version must fit into %d bytes of gossip metadata, got %d bytes too many",
 			memberlist.MetaMaxSize, len(b)-memberlist.MetaMaxSize)

@@ -32,7 +32,7 @@ func TestMetadataRoundTrip(t *testing.T) {
 			ActiveTenants: rapid.IntRange(0, 1<<40).Draw(t, "tenants"),
 			Version:       rapid.StringN(0, 20, 40).Draw(t, "version"),
 		}
-		want := nodeMeta{m, time.UnixMilli(rapid.Int64Range(0, 1<<45).Draw(t, "started")), rapid.Bool().Draw(t, "settled")}
+		want := nodeMeta{m, time.UnixMilli(rapid.Int64Range(0, 1<<45).Draw(t, "started")), rapid.Bool().Draw(t, "settled"), "ord"}
 		b, err := c.encode(want)
 		if err != nil || len(b) > memberlist.MetaMaxSize {
 			t.Fatalf("%d bytes, %v", len(b), err)
@@ -56,12 +56,12 @@ func TestMetadataIgnoresUnknownFields(t *testing.T) {
 
 func TestOversizedMetadataIsRejected(t *testing.T) {
 	m := cluster.Member{ID: "a", Address: "http://a", Version: strings.Repeat("v", memberlist.MetaMaxSize)}
-	err := newTestCodec(t).checkSize(m)
+	err := newTestCodec(t).checkSize(m, "")
 	if err == nil || !strings.Contains(err.Error(), "too many") {
 		t.Error(err)
 	}
 	m.Version = m.Version[:400]
-	if err := newTestCodec(t).checkSize(m); err != nil {
+	if err := newTestCodec(t).checkSize(m, ""); err != nil {
 		t.Error(err)
 	}
 }
@@ -69,7 +69,7 @@ func TestOversizedMetadataIsRejected(t *testing.T) {
 func FuzzMetadata(f *testing.F) {
 	c := newTestCodec(f)
 	m := cluster.Member{Address: "http://10.0.0.1:8080", Region: "fra", State: cluster.Active, Capacity: 7}
-	b, err := c.encode(nodeMeta{m, time.Now(), true})
+	b, err := c.encode(nodeMeta{m, time.Now(), true, ""})
 	if err != nil {
 		f.Fatal(err)
 	}

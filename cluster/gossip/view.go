@@ -57,7 +57,7 @@ func New(cfg Config, deps Deps) (*View, error) {
 	v.bind, errBind = parseBind(cfg.Bind)
 	err := errors.Join(v.cfg.Self.Check(), errCodec, errBind, CheckAdvertise(cfg.Advertise), v.setJoin(), v.checkKeys())
 	if err == nil {
-		err = v.codec.checkSize(v.cfg.Self)
+		err = v.codec.checkSize(v.cfg.Self, v.cfg.Region)
 	}
 	if err != nil {
 		return nil, err

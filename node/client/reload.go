@@ -9,7 +9,7 @@ import (
 // Reloaded is the result of Client.Reload.
 type Reloaded struct {
 	Node string `json:"node"`
-	// Sources lists what the node has read: certificate, authorities, tokens and config, which is the YAML file.
+	// Sources lists what the node has read: certificate, authorities, tokens, peer_secret and config, which is the YAML file.
 	Sources  []string `json:"sources"`
 	Warnings []string `json:"warnings,omitempty"`
 }

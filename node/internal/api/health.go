@@ -116,6 +116,9 @@ func (h *handler) ready(w http.ResponseWriter, r *http.Request) int {
 	case purpose != "" && h.ReadyForSites != nil:
 		check = h.ReadyForSites
 	}
+	if h.Regions != nil {
+		h.Regions.ExchangeMembers(w.Header(), r)
+	}
 	if err := h.checkDrained(r); err != nil {
 		return h.fail(w, r, err)
 	}

@@ -18,6 +18,9 @@ func (l List) Reference() string {
 		if s.Default != "" {
 			shownDefault = "`" + s.Default + "`"
 		}
+		if s.hasFileForm() && l.index(s.Name+fileSuffix) < 0 {
+			s.Doc += " Also as `_FILE`."
+		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Name, shownDefault, s.values(), s.Doc)
 	}
 	return strings.TrimPrefix(b.String(), "\n")

@@ -19,7 +19,7 @@ func (l List) WarnUnknown(vars map[string]string, r *Report) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(vars)) {
 		rest, ok := strings.CutPrefix(name, prefix)
-		if !ok || l.index(name) >= 0 || name == client.TokenVariable {
+		if !ok || l.index(name) >= 0 || l.isFileForm(name) || name == client.TokenVariable {
 			continue
 		}
 		if i := slices.Index(short, didyoumean.Nearest(rest, short)); i >= 0 {

@@ -46,7 +46,6 @@ type observation struct {
 type Monitor struct {
 	exchange.Rounds[observation] // of what this node has last sent
 	selfID                       string
-	secrets                      []string
 
 	mu      sync.Mutex // guards the fields below
 	own     []string
@@ -54,8 +53,8 @@ type Monitor struct {
 }
 
 // NewMonitor returns a Monitor, which contacts no member before Set.
-func NewMonitor(selfID string, peers exchange.Peers, secrets []string) *Monitor {
-	m := &Monitor{selfID: selfID, secrets: secrets, members: make(map[string]observation)}
+func NewMonitor(selfID string, peers exchange.Peers) *Monitor {
+	m := &Monitor{selfID: selfID, members: make(map[string]observation)}
 	m.Rounds = exchange.Rounds[observation]{Peers: peers, Update: m.update, Enabled: func() bool { return m.digests() != nil }}
 	return m
 }
@@ -74,11 +73,11 @@ func Digests(secrets []string, configuration []byte) (digests []string) {
 	return digests
 }
 
-// Set records this node's configuration, in a form that is the same on all nodes that agree.
-func (m *Monitor) Set(configuration []byte) {
+// Set records this node's peer secrets and its configuration, in a form that is the same on all nodes that agree.
+func (m *Monitor) Set(secrets []string, configuration []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.own = Digests(m.secrets, configuration)
+	m.own = Digests(secrets, configuration)
 }
 
 func (m *Monitor) digests() []string {

@@ -32,10 +32,10 @@ func TestMembersAgreeUnderAnySharedSecret(t *testing.T) {
 		{[]string{"new", "old"}, "other", 1},
 		{[]string{"new"}, "same", 1},
 	} {
-		b := NewMonitor("b", nil, c.secrets)
-		b.Set([]byte(c.configuration))
-		a := NewMonitor("a", peer{b}, []string{"old"})
-		a.Set([]byte("same"))
+		b := NewMonitor("b", nil)
+		b.Set(c.secrets, []byte(c.configuration))
+		a := NewMonitor("a", peer{b})
+		a.Set([]string{"old"}, []byte("same"))
 		if unknown := a.Refresh(t.Context()); unknown != nil || len(a.Differing()) != c.differing {
 			t.Errorf("%+v: unknown %v, differing %v", c, unknown, a.Differing())
 		}
@@ -47,8 +47,8 @@ func TestDigestsOfV0120AreNotCompared(t *testing.T) {
 		From    string   `cbor:"1,keyasint"`
 		Digests []string `cbor:"4,keyasint"`
 	}
-	m := NewMonitor("a", peer{}, nil)
-	m.Set([]byte("same"))
+	m := NewMonitor("a", peer{})
+	m.Set(nil, []byte("same"))
 	_, err := exchange.Send(t.Context(), peer{m}, "a", PeerPath, released{"b", []string{"another form"}})
 	if err != nil || m.Differing() != nil {
 		t.Errorf("%v differ: %v", m.Differing(), err)

@@ -44,8 +44,8 @@ type Config struct {
 	Provider     Provider
 	ProviderName string
 	SelfID       string
-	// PeerSecrets sign and verify requests between nodes. Without any, peers are not authenticated.
-	PeerSecrets []string
+	// Seal signs and verifies requests between nodes. Without a secret, peers are not authenticated.
+	Seal cluster.Seal
 	// PruneTTL is how long an unreachable member is skipped.
 	PruneTTL time.Duration
 	// DirectTimeout is how long a direct attempt may take.
@@ -103,11 +103,8 @@ type Cluster struct {
 
 // New returns a Cluster that contacts no other member before Run.
 func New(cfg Config) (*Cluster, error) {
-	c := &Cluster{cfg: cfg}
+	c := &Cluster{cfg: cfg, signer: cfg.Seal}
 	var err error
-	if c.signer, err = cluster.NewSeal(cfg.SelfID, cfg.PeerSecrets...); err != nil {
-		return nil, err
-	}
 	if !c.signer.Enforced() {
 		cfg.Logger.Warn("AQUIFER_PEER_SECRET is not set: any client in AQUIFER_TRUSTED_NETWORKS can pose as another node")
 	}

@@ -59,7 +59,7 @@ components:
         sources:
           type: array
           description: What the node has read. `config` is the YAML file.
-          items: {type: string, enum: [certificate, authorities, tokens, config]}
+          items: {type: string, enum: [certificate, authorities, tokens, peer_secret, config]}
         warnings:
           type: array
           description: Likely mistakes in the files.
