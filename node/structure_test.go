@@ -29,7 +29,7 @@ const module = "github.com/aquifer-fleet/aquifer/"
 // order lists the folders of the module. A package may import its own folder and those in earlier rows.
 var order = [][]string{
 	{"internal"},
-	{"cluster", "registry", "websocket"},
+	{"cluster", "deploy", "registry", "websocket"},
 	{"redirect"},
 	{"node/fault"},
 	{"node/job"},

@@ -109,7 +109,7 @@ func (r *batchRun) at(share float64, fault func(*member) step) step {
 			}
 		}
 		for _, m := range r.up() {
-			queued, err := r.call(ctx, "http://"+m.Addr+"/jobs?status=queued&limit=1", "", nil)
+			queued, err := r.call(ctx, "http://"+m.Addr+"/jobs?scope=node&status=queued&limit=1", "", nil)
 			if err != nil {
 				return err
 			}

@@ -50,7 +50,7 @@ func (m *member) unfinished(ctx context.Context) (int, error) {
 	var page struct {
 		Jobs []json.RawMessage `json:"jobs"`
 	}
-	err := m.read(ctx, "/jobs?status=queued&limit=100", &page)
+	err := m.read(ctx, "/jobs?scope=node&status=queued&limit=100", &page)
 	return len(page.Jobs), err
 }
 
@@ -64,7 +64,7 @@ func (m *member) jobIDs(ctx context.Context) (map[string]bool, error) {
 			} `json:"jobs"`
 			Next string `json:"next_cursor"`
 		}
-		err := m.read(ctx, "/jobs?limit=200"+cursor, &page)
+		err := m.read(ctx, "/jobs?scope=node&limit=200"+cursor, &page)
 		for _, j := range page.Jobs {
 			ids[j.ID] = true
 		}

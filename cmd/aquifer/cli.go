@@ -38,13 +38,14 @@ type commands struct {
 	Save  backupCommand  `cmd:"" group:"Operation:" name:"backup" help:"Save a backup of a running node."`
 	Load  restoreCommand `cmd:"" group:"Operation:" name:"restore" help:"Create a node's files from a backup."`
 
+	Init  initCommand    `cmd:"" group:"Fleet:" help:"Write the secrets and settings of a whole fleet into a folder."`
 	Whole fleetCommand   `cmd:"" group:"Fleet:" name:"fleet" help:"Show what is wrong in any region or node, and what to do."`
 	Nodes clusterCommand `cmd:"" group:"Fleet:" name:"cluster" help:"Show the nodes of a cluster and the owner of a tenant."`
 	Fleet regionsCommand `cmd:"" group:"Fleet:" name:"regions" help:"Show the other regions, or drain one."`
 
 	Valid      checkCommand      `cmd:"" group:"Setup:" name:"check" help:"Say whether a configuration is valid."`
 	Conf       configCommand     `cmd:"" group:"Setup:" name:"config" help:"Print the settings that a node would run with."`
-	Reload     reloadCommand     `cmd:"" group:"Setup:" help:"Make a node read its YAML file, certificate and token files again."`
+	Reload     reloadCommand     `cmd:"" group:"Setup:" help:"Make a node read its YAML file, certificate, tokens and peer secret again."`
 	Completion completionCommand `cmd:"" group:"Setup:" help:"Print the script that sets up Tab completion in bash, zsh or fish."`
 	Vers       versionCommand    `cmd:"" group:"Setup:" name:"version" help:"Print the version."`
 

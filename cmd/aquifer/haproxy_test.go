@@ -25,6 +25,7 @@ const haproxyRecipe = "../../deploy/haproxy/"
 // haproxyDoor is the recipe in front of stub nodes, which respond with their ID and the request's body.
 // The node that the request's header Unavailable names responds with 503.
 type haproxyDoor struct {
+	siteURL string
 	url     string
 	client  *http.Client
 	members []cluster.Member
@@ -44,7 +45,8 @@ func startHAProxy(t *testing.T, ids ...string) *haproxyDoor {
 	d := &haproxyDoor{client: &http.Client{Transport: transport}, stubs: map[string]*httptest.Server{}}
 	config := regexp.MustCompile(`(?m)^  server .*\n`).ReplaceAllString(readFile(t, haproxyRecipe+"haproxy.cfg"), "")
 	config = strings.Replace(config, `bind "${HAPROXY_BIND-127.0.0.1}:8080"`, "bind fd@3", 1)
-	config += "  timeout check 1m\n" // a busy machine must not make a node seem dead
+	config = strings.Replace(config, `bind "${HAPROXY_BIND-127.0.0.1}:8088"`, "bind fd@4", 1)
+	config = strings.Replace(config, "\ndefaults\n", "\ndefaults\n  timeout check 1m\n", 1) // a busy machine must not make a node seem dead
 	for _, id := range ids {
 		d.stubs[id] = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
@@ -59,28 +61,38 @@ func startHAProxy(t *testing.T, ids ...string) *haproxyDoor {
 		t.Cleanup(d.stubs[id].Close)
 		d.members = append(d.members, cluster.Member{ID: id, State: cluster.Active})
 		config += fmt.Sprintf("  server %s %s\n", id, d.stubs[id].Listener.Addr())
+		site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprintf(w, "%s %s %s", r.URL.Path, r.Header.Get("X-Forwarded-Proto"), r.Header.Get("X-Forwarded-For"))
+		}))
+		t.Cleanup(site.Close)
+		_, port, _ := net.SplitHostPort(d.stubs[id].Listener.Addr().String())
+		const checks = "  # The checks go to the API's port.\n"
+		config = strings.Replace(config, checks, fmt.Sprintf("%s  server %s %s port %s\n", checks, id, site.Listener.Addr(), port), 1)
 	}
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
+	listen := func(url *string) *os.File {
+		listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer listener.Close()
+		socket, err := listener.File()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { socket.Close() })
+		*url = "http://" + listener.Addr().String()
+		return socket
 	}
-	defer listener.Close()
-	socket, err := listener.File()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer socket.Close()
 	cmd := exec.CommandContext(t.Context(), program, "-n", "100", "-f", file)
-	cmd.Dir, cmd.ExtraFiles, cmd.Stderr = haproxyRecipe, []*os.File{socket}, t.Output()
+	cmd.Dir, cmd.ExtraFiles, cmd.Stderr = haproxyRecipe, []*os.File{listen(&d.url), listen(&d.siteURL)}, t.Output()
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cmd.Wait() }) // the test's context has killed the process
-	d.url = "http://" + listener.Addr().String()
 	return d
 }
 
@@ -214,5 +226,13 @@ func TestHAProxyPassesOverADeadNode(t *testing.T) {
 		if user == 200_000 {
 			t.Fatal("jobs do not reach their next owner")
 		}
+	}
+}
+
+func TestHAProxyPassesVisitorsToTheSitePort(t *testing.T) {
+	d := startHAProxy(t, "node-1")
+	d.url = d.siteURL
+	if got := d.post(t, "/page", "", http.Header{"X-Forwarded-Proto": {"https"}}); !strings.HasSuffix(got, "/page http 127.0.0.1") {
+		t.Errorf("the site got %q", got)
 	}
 }

@@ -80,13 +80,13 @@ stored=$(fly secrets list --app "$app")
 addresses=$(fly ips list --app "$app")
 existing=$(fly machine list --app "$app" --json)
 
-# machines_in prints the ID, region and host status of each Machine in a JSON list. It leaves out those that are being destroyed,
+# machines_in prints the ID, region and host status of each Machine or volume in a JSON list. It leaves out those that are being destroyed,
 # which on a dead host lasts until the host returns.
 machines_in() {
 	{ grep -oE '"(id|state|region|host_status)": *"[^"]*"|"([^"\\]|\\.)*"|[{}]' <<<"$1" || true; } | awk -F'"' '
 		$0 == "{" && !depth++ { split("", m) }
 		depth == 1 && NF == 5 { m[$2] = $4 }
-		$0 == "}" && !--depth && m["state"] !~ /^destroy/ { print m["id"], m["region"], m["host_status"] }'
+		$0 == "}" && !--depth && m["state"] !~ /destroy/ { print m["id"], m["region"], m["host_status"] }'
 }
 
 # The volume must go too, or fly scale count could give it to the replacement.
@@ -237,6 +237,12 @@ finish_rotation() {
 	notes+=$'Replaced the peer secret.\n'
 }
 
+# flyctl creates a volume only in an app's first deploy. Later, an app without a Machine needs one for its first.
+if [[ -z $new && -z $(machines_in "$existing") ]]; then
+	volumes=$(fly volumes list --app "$app" --json)
+	grep -qE " ${regions[0]} (ok)?\$" <<<"$(machines_in "$volumes")" ||
+		fly volumes create aquifer_data --app "$app" --region "${regions[0]}" --size 10 --yes # as in fly.toml
+fi
 deploy
 [[ -z $rotate ]] || finish_rotation
 

@@ -90,8 +90,8 @@ type RedrivePage struct {
 
 func (p *RedrivePage) valid() bool { return p.Redriven != nil }
 
-// RedriveFailed redrives one page of the node's failed jobs that match a filter, from newest to oldest. It skips jobs that have been
-// redriven before, so a caller may safely retry. RedriveMatching takes more filters and covers a cluster.
+// RedriveFailed redrives one page of the cluster's failed jobs that match a filter, from newest to oldest. It skips jobs that have been
+// redriven before, so a caller may safely retry. RedriveMatching takes more filters.
 func (c *Client) RedriveFailed(ctx context.Context, f RedriveFilter) (RedrivePage, error) {
 	params := Query{UserID: f.UserID, Target: f.Target, Reason: f.Reason, Since: f.Since, Until: f.Until}.params()
 	if f.Cursor != "" {

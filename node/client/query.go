@@ -38,7 +38,7 @@ type Query struct {
 	OrderKey       string
 	// Since and Until bound the time at which a job finished or, while it is unfinished, was accepted. Until is exclusive.
 	Since, Until time.Time
-	// Scope is ScopeNode, ScopeRegion or ScopeFleet. The default is ScopeNode for List, and ScopeRegion for the other methods.
+	// Scope is ScopeNode, ScopeRegion or ScopeFleet. The default is ScopeRegion.
 	Scope string
 	// All confirms that CancelMatching or DeleteMatching may select every job. Without it, the node rejects such a query.
 	All bool
@@ -138,7 +138,7 @@ func (c *Client) CancelMatchingFunc(ctx context.Context, q Query, queued func(we
 // Status and ResponseStatus it selects failed jobs. It skips jobs that have been redriven before, and cancelled jobs unless Reason
 // selects them. Errors are as for CancelMatching.
 func (c *Client) RedriveMatching(ctx context.Context, q Query, changes HeaderChanges) iter.Seq2[Receipt, error] {
-	q.Scope = cmp.Or(q.Scope, ScopeRegion)
+	q.Scope = cmp.Or(q.Scope, ScopeRegion) // the default of v0.12.0 is ScopeNode
 	redrive := request{method: http.MethodPost, path: "/jobs/redrive", query: q.params(), body: changes.body()}
 	return paginate(ctx, c, redrive, q, func(p page) []Receipt { return p.Redriven })
 }

@@ -19,7 +19,8 @@ case "$1 $2" in
 	echo "v6 $address global" >>"$state/addresses"
 	;;
 "machine list") cat "$state/machines" ;;
-"scale count") ;;
+"volumes list") cat "$state/volumes" 2>/dev/null || echo "[]" ;;
+"scale count" | "volumes create") ;;
 "deploy "*)
 	paste -sd' ' "$state/secrets" >>"$state/releases"
 	[ "$(grep -c '' "$state/releases")" != "${FAIL_RELEASE:-}" ]

@@ -80,14 +80,19 @@ func (h *handler) list(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	filter, err := h.filterOf(params, defaultLimit, fanout.Node)
+	_, fromPeer := cluster.HopOf(r)
+	scope := fanout.Region
+	if fromPeer { // a member asks for this node's part of its own list
+		scope = fanout.Node
+	}
+	filter, err := h.filterOf(params, defaultLimit, scope)
 	if err == nil && filter.fleetCursor.Regions != nil {
 		err = fault.New(fault.Invalid, "cursor must be the next_cursor of a list, got that of a change")
 	}
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	_, filter.onlyHeld = cluster.HopOf(r)
+	filter.onlyHeld = fromPeer
 	found, err := h.selectJobs(r.Context(), filter)
 	if err != nil {
 		return h.fail(w, r, err)

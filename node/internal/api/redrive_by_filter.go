@@ -154,5 +154,5 @@ func (h *handler) redriveFilterOf(r *http.Request) (jobFilter, error) {
 	if !params.Has("redrivable") {
 		params.Set("redrivable", "true")
 	}
-	return h.filterOf(params, maxLimit, fanout.Node)
+	return h.filterOf(params, maxLimit, fanout.Region)
 }

@@ -3,6 +3,7 @@ package fleet_test
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -115,6 +116,30 @@ func TestPeerSecretRotatesByReloads(t *testing.T) {
 			if got, _ = late.Client().Regions(t.Context()); got.Regions[0].LiveNodes != want {
 				t.Errorf("a node with %q sees %+v, want %d live nodes", secret, got.Regions, want)
 			}
+		}
+	})
+}
+
+func TestListAndRedriveCoverTheClusterByDefault(t *testing.T) {
+	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
+		const jobs = 12
+		for i := range jobs {
+			user := strconv.Itoa(i)
+			s := client.Submission{UserID: user, IdempotentKey: user, Method: "POST", URL: r.Target.URL("/"), DelayMS: 3_600_000}
+			receipt, err := r.Node.Client().Submit(t.Context(), s)
+			if err == nil {
+				_, err = r.Node.Client().Cancel(t.Context(), receipt.JobID)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if all, own := r.List(client.Query{}), r.List(client.Query{Scope: client.ScopeNode}); len(all) != jobs || len(own) == jobs {
+			t.Errorf("%d jobs by default and %d of the node, want %d and fewer", len(all), len(own), jobs)
+		}
+		page, err := r.Node.Client().RedriveFailed(t.Context(), client.RedriveFilter{Reason: "cancelled"})
+		if err != nil || len(page.Redriven) != jobs {
+			t.Errorf("%d jobs were redriven, want %d: %v", len(page.Redriven), jobs, err)
 		}
 	})
 }

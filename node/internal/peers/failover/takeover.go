@@ -122,13 +122,14 @@ func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence 
 	s.exchange(ctx)
 	s.takeovers.Add(1)
 	defer s.takeovers.Add(-1)
+	var emptied []string // Valkey no longer lists these nodes, so a later takeover could not record them
 	for pass := range passes {
 		export := replication.Export{Silence: silence, WorkOnly: pass <= workPass}
 		if pass == duePass {
 			export.DueBy = time.Now().Add(dueWithin)
 		}
 		for _, node := range nodes {
-			limit := t.limit(node)
+			limit, waiting := t.limit(node), t.waiting.total()
 			export.Moves = func(h store.Handed) bool { return t.moves(ctx, h, pass, limit) }
 			moved, unreadable, err := group.TakeOver(ctx, node, export)
 			if t.moved += moved; err != nil {
@@ -136,6 +137,9 @@ func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence 
 			}
 			if pass == batchPass && unreadable > 0 {
 				t.waiting.add(s.Region+" cannot read their copies. Give all regions the same AQUIFER_REPLICATION_KEYS", unreadable)
+			}
+			if pass == batchPass && t.waiting.total() == waiting {
+				emptied = append(emptied, node.ID)
 			}
 		}
 	}
@@ -146,12 +150,10 @@ func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence 
 		s.Logger.Warn("took over the jobs of a lost region", "region", t.region, "jobs", t.moved, "waiting", t.waiting.total())
 	}
 	s.locked(func() { s.waiting[t.region] = t.waiting })
-	if len(t.waiting) == 0 {
-		for _, node := range nodes {
-			s.Census.Record(census.TakenOver, t.region, node.ID)
-		}
-		s.Census.Flush(ctx)
+	for _, id := range emptied {
+		s.Census.Record(census.TakenOver, t.region, id)
 	}
+	s.Census.Flush(ctx)
 	s.Copies.AwaitAdoption(ctx) // once Done is set, filters no longer miss the region
 	s.Records.update(t.region, func(r *record) { r.Done = r.Taken && len(t.waiting) == 0 })
 	s.exchange(ctx)

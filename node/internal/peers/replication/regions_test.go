@@ -265,6 +265,26 @@ func TestRegionIsNotMissingAfterItsTakeover(t *testing.T) {
 	}
 }
 
+func TestRegionIsNotMissingAfterATakeoverInTwoSteps(t *testing.T) {
+	f := newFleet(t, []string{"ams", "iad"})
+	second := f.start("ams-2", "AQUIFER_REGION=ams", "AQUIFER_REGIONS=iad=http://"+f.iad.address, "AQUIFER_PEER_SECRET=a secret of all the nodes")
+	second.awaitCopied()
+	f.must(second.PauseTarget(t.Context(), "192.0.2.1"))
+	second.submit(f.publicJob("public"), "replicated")
+	f.ams.submit(f.job("user", "loopback"), "replicated")
+	time.Sleep(2 * time.Second) // lets the timer of the nodes' reports run out
+	f.must(f.iad.PauseTarget(t.Context(), "192.0.2.1"))
+	second.die()
+	f.ams.die()
+	if move := f.takeOver(false); f.iad.cancelAll(client.ScopeFleet) == nil {
+		t.Errorf("ams is not missing after %+v", move)
+	}
+	f.takeOver(true)
+	if err := f.iad.cancelAll(client.ScopeFleet); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestRegionWithAJobWithoutACopyIsMissingAfterItsTakeover(t *testing.T) {
 	f := newFleet(t, []string{"ams", "iad"})
 	f.ams.submit(f.publicJob("copied"), "replicated")

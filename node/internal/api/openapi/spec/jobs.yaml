@@ -245,7 +245,7 @@ components:
       name: scope
       in: query
       description: >-
-        Whose jobs to select. `cluster` means `region`. The default is `node` for a list and a redrive of jobs, and otherwise `region`.
+        Whose jobs to select. `cluster` means `region`. The default is `region`.
         With `fleet`, a change has its own cursors, and `limit` applies to each region.
       schema: {type: string, enum: [node, region, fleet, cluster]}
     ReportScope:

@@ -1,0 +1,275 @@
+// Package fleetfiles writes the folder of aquifer init.
+//
+// The nodes' environment files are the only record of the fleet. A later run edits single lines, so that the operator's changes
+// stay, and it never replaces a secret.
+package fleetfiles
+
+import (
+	"crypto/rand"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/aquifer-fleet/aquifer/deploy"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
+)
+
+const valkeyFile = "secrets/valkey-url"
+
+// Fleet is the contents of a folder.
+type Fleet struct {
+	Nodes []*Node
+
+	dir       string
+	isNew     bool   // the folder has no node yet
+	valkeyURL string // empty unless this run turns replication on
+}
+
+// Plan reads a folder, which need not exist, and adds the hosts to its fleet. valkeyURL may be empty. It writes nothing.
+func Plan(dir string, hosts []string, valkeyURL string) (*Fleet, error) {
+	added, err := parseHosts(hosts)
+	if err != nil {
+		return nil, err
+	}
+	f := &Fleet{dir: dir, valkeyURL: valkeyURL}
+	if err := f.read(); err != nil {
+		return nil, err
+	}
+	for _, n := range added {
+		if err := f.add(n); err != nil {
+			return nil, err
+		}
+	}
+	if len(f.Nodes) == 0 {
+		return nil, errors.New("name a folder and at least one host, such as: aquifer init fleet ord=10.0.0.1")
+	}
+	if err := f.checkValkey(); err != nil {
+		return nil, fmt.Errorf("--valkey: %w", err)
+	}
+	for _, n := range f.Nodes {
+		f.configure(n)
+	}
+	return f, nil
+}
+
+func (f *Fleet) read() error {
+	entries, err := os.ReadDir(f.dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if len(entries) > 0 && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == "secrets" }) {
+		return fmt.Errorf("the folder must be new, or one that aquifer init has written and that still has its secrets, got %q", f.dir)
+	}
+	for _, e := range entries {
+		if id, ok := strings.CutSuffix(e.Name(), ".env"); ok {
+			env, err := f.readFile(e.Name())
+			if err != nil {
+				return err
+			}
+			if n := nodeOf(id, env); n != nil {
+				f.Nodes = append(f.Nodes, n)
+			}
+		}
+	}
+	f.isNew = len(f.Nodes) == 0
+	return nil
+}
+
+func (f *Fleet) checkValkey() error {
+	if f.valkeyURL == "" {
+		return nil
+	}
+	if err := link.Check(f.valkeyURL); err != nil {
+		return err
+	}
+	if u, err := url.Parse(f.valkeyURL); err == nil && isLoopback(u.Hostname()) && !isLoopback(f.Nodes[0].host) {
+		return fmt.Errorf("all nodes must reach the same server, got the host %q", u.Hostname())
+	}
+	if stored, err := f.readFile(valkeyFile); err == nil && strings.TrimSpace(stored) != f.valkeyURL {
+		return fmt.Errorf("%s has another URL, and aquifer init changes no secret; edit that file", filepath.Join(f.dir, valkeyFile))
+	}
+	return nil
+}
+
+// Replicates reports whether the nodes copy their jobs to Valkey.
+func (f *Fleet) Replicates() bool { return get(f.Nodes[0].env, "AQUIFER_REPLICATION") == "valkey" }
+
+// configure sets a node's environment file. That of a new node starts as a copy of a peer's, with the operator's settings.
+func (f *Fleet) configure(n *Node) {
+	before := n.env
+	if n.Added {
+		n.env = deploy.NodeEnv
+		if peer := slices.Concat(f.nodesOf(n.Region), f.Nodes); !f.isNew {
+			model := peer[slices.IndexFunc(peer, func(p *Node) bool { return !p.Added })]
+			n.env = model.env
+			n.scheme = model.scheme
+		}
+		var seeds []string
+		for _, p := range f.nodesOf(n.Region) {
+			seeds = append(seeds, p.at(p.port-gossipOffset))
+		}
+		n.set("AQUIFER_NODE_ID", n.ID)
+		n.set("AQUIFER_REGION", n.Region)
+		n.set("AQUIFER_LISTEN", n.bind(n.port))
+		n.set("DB_PATH", "data/"+n.ID+"/aquifer.db")
+		n.set("AQUIFER_CLUSTER_SELF_ADDR", n.URL())
+		n.set("AQUIFER_CLUSTER_GOSSIP_BIND", n.bind(n.port-gossipOffset))
+		n.set("AQUIFER_CLUSTER_JOIN", strings.Join(seeds, ","))
+	}
+	f.listRegions(n)
+	if f.valkeyURL != "" && get(n.env, "AQUIFER_REPLICATION") == "" {
+		n.set("AQUIFER_VALKEY_URL_FILE", valkeyFile)
+		n.set("AQUIFER_REPLICATION", "valkey")
+		n.set("AQUIFER_REPLICATION_KEYS_FILE", "secrets/replication-keys")
+		n.set("AQUIFER_REMOTE_IDEMPOTENCY_ENABLED", "true")
+	}
+	n.Changed = !n.Added && n.env != before
+}
+
+// listRegions adds the missing seeds to a node's list of regions. A running node needs only new regions, because it learns their members.
+func (f *Fleet) listRegions(n *Node) {
+	listed := strings.FieldsFunc(get(n.env, "AQUIFER_REGIONS"), func(c rune) bool { return c == ',' || c == ' ' })
+	list := slices.Clone(listed)
+	for _, p := range f.Nodes {
+		seed := p.Region + "=" + p.URL()
+		known := slices.ContainsFunc(listed, func(entry string) bool { return strings.HasPrefix(entry, p.Region+"=") })
+		if !known || n.Added && !slices.Contains(listed, seed) {
+			list = append(list, seed)
+		}
+	}
+	if len(f.Regions()) > 1 && len(list) > len(listed) {
+		n.set("AQUIFER_REGIONS", strings.Join(list, ","))
+	}
+}
+
+func variable(name string) *regexp.Regexp {
+	return regexp.MustCompile(`(?m)^(?:export +)?` + name + `=([^\r\n]*)`)
+}
+
+// get returns the value of a variable in an environment file, or "".
+func get(env, name string) (value string) {
+	for _, match := range variable(name).FindAllStringSubmatch(env, -1) {
+		value = strings.Trim(match[1], `"' `)
+	}
+	return value
+}
+
+func (n *Node) set(name, value string) {
+	if line := variable(name); line.MatchString(n.env) {
+		n.env = line.ReplaceAllLiteralString(n.env, name+"="+value)
+	} else {
+		n.env = strings.TrimRight(n.env, "\r\n") + "\n" + name + "=" + value + "\n"
+	}
+}
+
+// Write writes the folder. The secrets come first, so that a repeated run finishes an interrupted one.
+func (f *Fleet) Write() error {
+	if err := os.MkdirAll(filepath.Join(f.dir, "secrets"), 0o700); err != nil {
+		return err
+	}
+	for name, text := range f.initialFiles() {
+		if _, err := os.Lstat(filepath.Join(f.dir, name)); errors.Is(err, fs.ErrNotExist) {
+			if err := f.writeFile(name, text, os.Link); err != nil {
+				return err
+			}
+		}
+	}
+	for _, n := range f.Nodes {
+		if n.Added || n.Changed {
+			if err := f.writeFile(n.ID+".env", n.env, os.Rename); err != nil {
+				return err
+			}
+		}
+	}
+	for _, region := range f.Regions() {
+		if err := f.writeFrontDoor(region); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// initialFiles returns the files that are never replaced. A fleet that has nodes gets no new secret, which they would reject.
+func (f *Fleet) initialFiles() map[string]string {
+	files := map[string]string{"owner.lua": deploy.OwnerLua}
+	if f.valkeyURL != "" {
+		files[valkeyFile] = f.valkeyURL + "\n"
+	}
+	if !f.isNew {
+		return files
+	}
+	files["aquifer.yaml"] = deploy.YAML
+	files[".gitignore"] = "/secrets/\n/data/\n"
+	for _, name := range []string{"peer-secret", "gossip-key", "replication-keys"} {
+		key := make([]byte, 32)
+		_, _ = rand.Read(key) // never fails
+		files["secrets/"+name] = base64.StdEncoding.EncodeToString(key) + "\n"
+	}
+	for _, name := range []string{"api-tokens", "admin-tokens"} {
+		files["secrets/"+name] = "aq-" + strings.ToLower(rand.Text()+rand.Text()) + "\n"
+	}
+	return files
+}
+
+// serverLines matches the servers of one of HAProxy's backends.
+var serverLines = regexp.MustCompile(`(?m)(^  server .*\n)+`)
+
+// writeFrontDoor puts a region's nodes into the two backends of its HAProxy file.
+func (f *Fleet) writeFrontDoor(region string) error {
+	name := "haproxy-" + region + ".cfg"
+	before, err := f.readFile(name)
+	text := before
+	if errors.Is(err, fs.ErrNotExist) {
+		text = strings.ReplaceAll(deploy.HAProxy, "haproxy.cfg", name)
+	} else if err != nil {
+		return err
+	}
+	text = serverLines.ReplaceAllStringFunc(text, func(lines string) string {
+		isSite := strings.Contains(lines, " port ")
+		if before == "" {
+			lines = ""
+		} else if !strings.Contains(lines, "  server "+region+"-") { // a backend that the operator has added
+			return lines
+		}
+		for _, n := range f.nodesOf(region) {
+			switch {
+			case strings.Contains(lines, "  server "+n.ID+" "):
+			case isSite:
+				lines += fmt.Sprintf("  server %s %s port %d\n", n.ID, n.at(8088), n.port)
+			default:
+				lines += fmt.Sprintf("  server %s %s\n", n.ID, n.at(n.port))
+			}
+		}
+		return lines
+	})
+	if text == before {
+		return nil
+	}
+	return f.writeFile(name, text, os.Rename)
+}
+
+func (f *Fleet) readFile(name string) (string, error) {
+	data, err := os.ReadFile(filepath.Join(f.dir, name)) //nolint:gosec // the operator names the folder
+	return string(data), err
+}
+
+// writeFile writes a whole file with the mode 0600, or none. publish is os.Rename, or os.Link, which fails if the file exists.
+func (f *Fleet) writeFile(name, text string, publish func(from, to string) error) error {
+	temp, err := os.CreateTemp(filepath.Join(f.dir, "secrets"), ".new-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(temp.Name()) //nolint:errcheck // a rename has removed it
+	_, err = temp.WriteString(text)
+	if err := errors.Join(err, temp.Sync(), temp.Close()); err != nil {
+		return err
+	}
+	return publish(temp.Name(), filepath.Join(f.dir, name))
+}

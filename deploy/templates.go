@@ -1,0 +1,16 @@
+// Package deploy holds the recipes that aquifer init fills in. It is for that command only.
+package deploy
+
+import _ "embed"
+
+// The files of this folder that aquifer init uses.
+var (
+	//go:embed fleet/node.env
+	NodeEnv string
+	//go:embed fleet/aquifer.yaml
+	YAML string
+	//go:embed haproxy/haproxy.cfg
+	HAProxy string
+	//go:embed haproxy/owner.lua
+	OwnerLua string
+)
