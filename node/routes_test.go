@@ -51,7 +51,7 @@ func nodeWithAllRoutes(t *testing.T, env ...string) *Node {
 }
 
 func TestInProcessClientNeedsNoToken(t *testing.T) {
-	for _, err := range nodeWithAllRoutes(t).Client().List(t.Context(), client.Query{}) {
+	for _, err := range nodeWithAllRoutes(t).Client().List(t.Context(), client.Query{Scope: client.ScopeNode}) { // its cluster is not ready
 		t.Errorf("listing the jobs of all users: %v", err)
 	}
 }

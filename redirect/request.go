@@ -55,7 +55,7 @@ func (rt *Router) do(req *http.Request, n nodeAddr, wait patience) (*http.Respon
 	}
 	open.impatient.Store(false)
 	open.stall.End()
-	rt.table.hear(n)
+	rt.table.update(n.region, n.url, func(e *endpoint) { e.heard, e.silence = time.Now(), 0 })
 	conn, upgraded := resp.Body.(io.ReadWriteCloser)
 	body := &trackedBody{ReadCloser: open.stall.Watch(resp.Body), request: open, forget: forget}
 	resp.Body = body
@@ -122,15 +122,5 @@ func (t *table) abortRequests() {
 				}
 			}
 		}
-	}
-}
-
-// hear records that a node has responded to a request.
-func (t *table) hear(n nodeAddr) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if e := t.find(n.region, n.url); e != nil {
-		e.heard = time.Now()
-		e.silence = 0
 	}
 }

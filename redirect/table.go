@@ -86,6 +86,9 @@ func (t *table) replace(list []Region, self string) {
 		}
 	}
 	t.regions, t.discoveryErr = next, ""
+	for region := range next {
+		t.review(region)
+	}
 	t.discovered.Store(true)
 }
 
@@ -116,8 +119,9 @@ func (t *table) update(region, url string, edit func(*endpoint)) (changed bool) 
 	}
 	isLive := func(e *endpoint) bool { return e.live }
 	before := slices.ContainsFunc(t.regions[region], isLive)
+	responded, members := e.responds(), e.members
 	edit(e)
-	if t.learns {
+	if e.responds() != responded || e.members.id != members.id || !slices.Equal(e.members.urls, members.urls) {
 		t.review(region)
 	}
 	if e.live {

@@ -19,7 +19,7 @@ func (l List) Reference() string {
 			shownDefault = "`" + s.Default + "`"
 		}
 		if s.hasFileForm() && l.index(s.Name+fileSuffix) < 0 {
-			s.Doc += " Also as `_FILE`."
+			s.Doc += " Its file form is `" + s.Name + fileSuffix + "`."
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Name, shownDefault, s.values(), s.Doc)
 	}

@@ -1,6 +1,7 @@
 package fleet_test
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -31,6 +32,7 @@ func finishBadly(r *fixture.Cluster) (ids []string) {
 
 func listed(r *fixture.Cluster, n *nodetest.Node, q client.Query) (jobs []client.Job) {
 	r.T.Helper()
+	q.Scope = cmp.Or(q.Scope, client.ScopeNode)
 	for j, err := range n.Client().List(r.T.Context(), q) {
 		if err != nil {
 			r.T.Fatal(err)

@@ -1,6 +1,7 @@
 package replication_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 // count returns how many jobs a query lists at the member.
 func (m *member) count(q client.Query) (n int) {
+	q.Scope = cmp.Or(q.Scope, client.ScopeNode)
 	for _, err := range m.List(m.w.t.Context(), q) {
 		if err == nil {
 			n++
