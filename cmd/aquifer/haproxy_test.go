@@ -62,7 +62,7 @@ func startHAProxy(t *testing.T, ids ...string) *haproxyDoor {
 		d.members = append(d.members, cluster.Member{ID: id, State: cluster.Active})
 		config += fmt.Sprintf("  server %s %s\n", id, d.stubs[id].Listener.Addr())
 		site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			fmt.Fprintf(w, "%s %s %s", r.URL.Path, r.Header.Get("X-Forwarded-Proto"), r.Header.Get("X-Forwarded-For"))
+			fmt.Fprintf(w, "%s,%s,%s ", r.URL.Path, r.Header.Get("X-Forwarded-Proto"), r.Header.Get("X-Forwarded-For"))
 		}))
 		t.Cleanup(site.Close)
 		_, port, _ := net.SplitHostPort(d.stubs[id].Listener.Addr().String())
@@ -232,7 +232,7 @@ func TestHAProxyPassesOverADeadNode(t *testing.T) {
 func TestHAProxyPassesVisitorsToTheSitePort(t *testing.T) {
 	d := startHAProxy(t, "node-1")
 	d.url = d.siteURL
-	if got := d.post(t, "/page", "", http.Header{"X-Forwarded-Proto": {"https"}}); !strings.HasSuffix(got, "/page http 127.0.0.1") {
+	if got := d.post(t, "/page", "", http.Header{"X-Forwarded-Proto": {"https"}}); got != "/page,http,127.0.0.1" {
 		t.Errorf("the site got %q", got)
 	}
 }
