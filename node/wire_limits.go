@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // limitParts holds what decides how fast a target or a user is served.
@@ -24,6 +25,9 @@ type limitParts struct {
 	users      *userlimit.Policy
 	knownHosts knownhosts.Set
 	pauses     *pauses.Service // set by connect
+	// answers counts the answers on sockets that a host, or one member of its pool, had begun at a time, and still sends.
+	// The sockets set it.
+	answers func(host, member string, since time.Time) int
 }
 
 // holdsJobs reports whether the job queue must send nothing to a host.
@@ -87,6 +91,8 @@ func (w *limitWiring) connect(ctx context.Context) error {
 func (w *limitWiring) addBackendPauses(ctx context.Context) error {
 	cfg := pauses.Config{Pools: w.pool.registry, Hosts: w.jobs.targets, Store: w.storage.store, Logger: w.deps.Logger}
 	cfg.Released = func() { w.jobs.queue.Reconfigure(nil) }
+	cfg.Answers = func(pool, member string, since time.Time) int { return w.answers(job.PoolHost(pool), member, since) }
+	w.jobs.targets.Answers = func(host string, since time.Time) int { return w.answers(host, "", since) }
 	cfg.RouteHosts = func() []string { return w.currentRoutes().Hosts() }
 	others := w.peers.fanout
 	others.Census = senders{others.Census, w.peers}

@@ -22,6 +22,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/load"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/sockets"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
@@ -59,6 +60,7 @@ type socketWiring struct {
 	*socketParts
 	storage   *storageParts
 	transport *transportParts
+	limits    *limitParts
 	models    *modelParts
 	jobs      *jobParts
 	peers     *peerParts
@@ -69,6 +71,7 @@ type socketWiring struct {
 func (w *socketWiring) build(context.Context) error {
 	c := w.cfg.WebSocket
 	if !c.Enabled {
+		w.limits.answers = func(string, string, time.Time) int { return 0 }
 		w.register(feature{Name: "transcripts", Routes: new(transcripts.Reader).Routes()}) // they respond with 404
 		return nil
 	}
@@ -105,6 +108,7 @@ func (w *socketWiring) build(context.Context) error {
 		w.addSessionMoves(moves, server)
 	}
 	w.addTranscriptRoutes(recorded, s.Disk != nil, server)
+	w.limits.answers = func(host, member string, since time.Time) int { return w.answersOf(server, host, member, since) }
 	w.siteSessions = w.siteSessionLimits(s, server)
 	w.register(feature{
 		Name:      "websocket",
@@ -273,4 +277,26 @@ func (w *socketWiring) answerDeadline() (deadline time.Time, hasPeer bool) {
 		deadline = *end
 	}
 	return deadline, w.peers.cluster != nil && w.peers.cluster.HasAvailablePeer()
+}
+
+// answersOf implements limitParts.answers. A pause waits for an answer at most as long as a stopping node does.
+func (w *socketWiring) answersOf(server *websocket.Server, host, member string, since time.Time) (n int) {
+	limit := lifecycle.ExtendedCallTime
+	if w.cfg.hasShutdownTimeout() {
+		limit = w.cfg.ShutdownTimeout()
+	}
+	if time.Since(since) >= min(limit, cmp.Or(seconds(w.cfg.WebSocket.DrainAnswerSeconds), limit)) {
+		return 0
+	}
+	routes := w.currentRoutes()
+	for _, a := range server.AnswersSince(since) {
+		route := routes[a.Route]
+		switch {
+		case route == nil && job.HostOf(a.Host) == host:
+			n++
+		case route != nil && (job.Lane{Target: route.Target()}).Host() == host && (member == "" || route.ShowsAs(member, a.Backend)):
+			n++
+		}
+	}
+	return n
 }

@@ -45,7 +45,7 @@ func (w *socketWiring) addTranscriptRoutes(s transcript.Store, onDisk bool, serv
 }
 
 func (w *socketWiring) checkSession(a sitesession.Address) error {
-	return w.via.Load().Routes().CheckSession(a)
+	return w.currentRoutes().CheckSession(a)
 }
 
 // pendingJobs counts the jobs that are yet to write to a user's sessions.

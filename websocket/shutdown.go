@@ -63,6 +63,21 @@ func (s *Server) RestartSessions(ctx context.Context, grace time.Duration, deadl
 	s.endSessions(ctx, drainPlan{grace, s.cfg.StoreTimeout, func() (time.Time, bool) { return deadline, true }})()
 }
 
+// Answer is where a backend's answer comes from.
+type Answer = session.Answer
+
+// AnswersSince returns the answers that had begun at a time and still run, by the rule with which Shutdown waits.
+func (s *Server) AnswersSince(since time.Time) (running []Answer) {
+	for _, r := range s.relays() {
+		if sess, isSession := r.(*session.Session); isSession {
+			if answer, ok := sess.AnswerSince(since); ok {
+				running = append(running, answer)
+			}
+		}
+	}
+	return running
+}
+
 // endSessions ends the current sessions and bridges as Shutdown does, but does not reject handshakes. wait returns when all have
 // begun to close. If ctx ends, the clients get their 1012 at once, and the answering backends stay connected like any that are held.
 func (s *Server) endSessions(ctx context.Context, plan drainPlan) (wait func()) {

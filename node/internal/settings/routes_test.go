@@ -130,7 +130,7 @@ func TestBrokenRoutes(t *testing.T) {
 		{`{a: {urls: ["https://a.example.com", "b.test:80"]}}`, "routes.a.urls", "an absolute http or https URL"},
 		{`{a: {pool: ".."}}`, "routes.a.pool", "1 to 128 bytes"},
 		{`{a: {` + url + `, resume_for: 2h}}`, "routes.a.resume_for", "whole seconds from 0 to 3600"},
-		{`{a: {` + url + `, rph: 5}}`, "routes.a.rph", "max_body, resume_for, batches, isolate_users, users, listen, trusted_proxies, user_header, anonymous, api, health_path, sticky, replay, login_cookie, login_path, login_field, ca_file, server_name, api_key_env, api_key_file, api_key_header, rps, max_concurrent"},
+		{`{a: {` + url + `, rph: 5}}`, "routes.a.rph", "max_body, resume_for, batches, isolate_users, users, listen, trusted_proxies, user_header, anonymous, api, health_path, sticky, replay, login_cookie, login_path, login_field, session_path, session_backend, ca_file, server_name, api_key_env, api_key_file, api_key_header, rps, max_concurrent"},
 		{`{a: {` + url + `, batches: true}}`, "routes.a.batches", "local or provider"},
 		{`{a: {` + url + `, rps: 0}}`, "routes.a.rps", settings.RPSRule},
 		{`{a: {` + url + `, max_concurrent: many}}`, "routes.a.max_concurrent", settings.MaxConcurrentRule},

@@ -17,6 +17,7 @@ import (
 func (w *world) startBackends() {
 	w.backends = make(map[*nodetest.Machine]*http.Server)
 	w.serve("api", w.execute)
+	w.serve("inbox", w.execute)
 	w.serve("backlog", w.execute)
 	w.serve("metered", w.execute)
 	w.serve("service", w.executeInRegion)

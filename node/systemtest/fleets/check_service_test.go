@@ -13,7 +13,7 @@ const (
 )
 
 // feltKinds are the requests whose first tries are counted.
-var feltKinds = []eventKind{submit, ordered, lookup, cancelJob, proxyGet, proxyPost, pageGet, pagePost, commandAck}
+var feltKinds = []eventKind{submit, ordered, lookup, cancelJob, proxyGet, proxyPost, pageGet, pagePost, commandAck, appendMessage}
 
 func (e event) slow() bool { return e.end-e.at > promptLimit }
 
@@ -30,7 +30,7 @@ func (c *checker) checkRecovery() {
 			continue
 		}
 		about := aboutService
-		if e.kind == commandAck {
+		if oneOf(e.kind, commandAck, appendMessage) {
 			about = aboutSessions
 		}
 		c.add(about, "no-recovery-"+string(e.kind), strings.Contains(e.text, "redirect_exhausted"), e)

@@ -65,6 +65,8 @@ func check(p plan, history []event, healed float64) report {
 		switch events := c.byKey[k]; eventKind(k.workload()) {
 		case sessions:
 			c.checkSession(events)
+		case inboxes:
+			c.checkInbox(events)
 		case pause, cancelFilter:
 			c.checkCommands(events)
 		case pageGet, pagePost:

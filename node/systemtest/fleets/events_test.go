@@ -21,6 +21,9 @@ const (
 	pageGet    eventKind = "page-GET"
 	pagePost   eventKind = "page-POST"
 	commandAck eventKind = "command" // of a WebSocket session
+	// appendMessage is a server's message to an inbox, and inboxJob the submission of a job whose result goes there.
+	appendMessage eventKind = "append"
+	inboxJob      eventKind = "inbox-job"
 
 	// What a backend receives.
 	run        eventKind = "run"

@@ -60,6 +60,7 @@ const configFormat = `
 upstreams:
   api.test: {rps: %d, max_concurrent: 60}
   service.test: {rps: 100, max_concurrent: 60}
+  inbox.test: {rps: 100}
   backlog.test: {rps: 0.5}
   metered.test: {rps: %d, max_concurrent: 60, shared: true}
 %swebhooks: {rps: 100, max_concurrent: 16}

@@ -93,6 +93,7 @@ func (w *world) audit() {
 	for limit := w.now() + 120; w.now() < limit && slices.ContainsFunc(w.running(""), busy); {
 		sleep(5)
 	}
+	w.auditInboxes()
 	var readers sync.WaitGroup
 	for _, e := range ofKind(w.events(), submissions...) {
 		if !e.ok() || e.at > w.healed+5 {

@@ -35,6 +35,13 @@ func (b *backend) Ticking() bool {
 	return time.Since(b.commandAt) >= recentCommand && time.Since(b.messageAt) >= tickSilence
 }
 
+// AnswerSince returns where the backend is still sending an answer that had begun at a time. The rules are those of
+// Answering at that time, and of Session.RestartIfSilent now.
+func (b *backend) AnswerSince(since time.Time) (host, name string, running bool) {
+	began := !b.answerAt.After(since) && since.Sub(b.commandAt) < recentCommand
+	return b.target.Host, b.name, b.Connected() && began && !b.Silent() && !b.Ticking()
+}
+
 // CountLoss counts a recorded marker, and the answer that it seems to have cut. After a crash, nothing shows that there was none.
 func (b *backend) CountLoss(reason protocol.Reason) {
 	b.Metrics.losses.WithLabelValues(string(reason)).Inc()
@@ -55,6 +62,20 @@ func (s *Session) AwaitsAnswer() bool {
 	h.mon.Lock()
 	defer h.mon.Unlock()
 	return h.CanOutliveClient() && h.backend.Answering()
+}
+
+// Answer is where an answer comes from: a Route and the Backend that its response has named, or else a Host.
+type Answer struct{ Route, Backend, Host string }
+
+// AnswerSince returns the answer that this socket's backend connection had begun at a time, if it still runs.
+func (s *Session) AnswerSince(since time.Time) (_ Answer, running bool) {
+	s.mon.Lock()
+	defer s.mon.Unlock()
+	host, name, running := s.backend.AnswerSince(since)
+	if s.atSite() {
+		return Answer{Route: host, Backend: name}, running
+	}
+	return Answer{Host: host}, running
 }
 
 // DismissClient closes the client's socket with code 1012. A holder keeps recording, and any other session ends.

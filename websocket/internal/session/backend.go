@@ -47,6 +47,8 @@ type backend struct {
 
 	ticket               *scheduler.Ticket // of the last connection; nil before the first
 	commandAt, messageAt time.Time         // when the last command was forwarded, and the last message received, without heartbeats
+	answerAt             time.Time         // of the first command since the backend was last silent
+	name                 string            // of the last connection's backend among a route's, or ""
 	commandSentLast      bool              // no message has followed the last command
 }
 
@@ -193,6 +195,9 @@ func (b *backend) forward() bool {
 	b.standIn.pageAt = time.Now()
 	role := b.trackMessage(heartbeats.FromPage, e.Payload)
 	if role == heartbeats.Other {
+		if b.commandAt.IsZero() || b.Silent() || b.Ticking() {
+			b.answerAt = time.Now()
+		}
 		b.commandAt, b.commandSentLast = time.Now(), true
 		b.ticket.Touch(b.commandAt)
 	}

@@ -141,6 +141,7 @@ func (b *backend) attach(conn *socket.Conn, r response, ticket *scheduler.Ticket
 	b.mon.Lock()
 	defer b.mon.Unlock()
 	b.acceptIfKept(conn)
+	b.name = r.header.Get("X-Aqueduct-Backend")
 	var subprotocol string
 	if b.raw {
 		b.received = 0

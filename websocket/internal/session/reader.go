@@ -42,8 +42,7 @@ func (s *Session) StartReading(conn *socket.Conn, after, until protocol.Cursor, 
 		}
 		return
 	}
-	s.client.merge.EndAtReplay()
-	s.client.StartDelivery()
+	s.client.EndAtReplay()
 	s.life.End(pageEnded)
 }
 
@@ -61,6 +60,12 @@ func (s *Session) MayRead(ctx context.Context, state transcript.State) (bool, er
 		}
 	}
 	return true, err
+}
+
+// EndAtReplay delivers the entries that the client has started with, and no later ones.
+func (c *client) EndAtReplay() {
+	c.merge.EndAtReplay()
+	c.StartDelivery()
 }
 
 // endIfOtherHost ends the socket if its transcript has been deleted, and another host has begun a new one. It reports

@@ -9,9 +9,8 @@ import (
 )
 
 func catalog(s *session) {
-	// Only Open records the ID, so this transcript is like one of v0.2.0.
 	bounds, key := s.append(command("a"), event("b", "a")).Bounds, transcript.KeyOf(s.id)
-	want := map[transcript.Key]string{key: ""}
+	want := map[transcript.Key]string{key: s.id}
 	for i := range 20 {
 		other := *s
 		other.id = fmt.Sprint(s.id, "/*\xff", i)
@@ -64,4 +63,25 @@ func deletion(s *session) {
 	s.equal("the listed bounds", s.listAll()[key].Bounds, transcript.Bounds{})
 	s.equal("the outcomes of a deleted command", s.append(command("a")).Outcomes, []transcript.Outcome{{Seq: 1}})
 	s.equal("another session's queued commands", other.open().Queued, 1)
+}
+
+func appending(s *session) {
+	keepUntil := time.Now().Add(72 * time.Hour)
+	appended := func(id string, keepUntil int64) transcript.Outcome {
+		e := event(id, "")
+		e.RecordedAt = time.Now().UnixMilli()
+		r, err := s.store.Append(s.ctx, s.id, transcript.Batch{Entries: []transcript.Entry{e}, Unique: true, KeepUntil: keepUntil})
+		s.equal("the error of an append", err, nil)
+		return r.Outcomes[0]
+	}
+	appended("result", keepUntil.UnixMilli())
+	s.equal("a repeat", appended("result", 0), transcript.Outcome{Seq: 1, Duplicate: true})
+	for i := range 30 {
+		appended(fmt.Sprint(i), 0)
+	}
+	s.equal("the error of a renewal", s.store.Renew(s.ctx, s.id), nil)
+	summary, err := s.store.Stat(s.ctx, transcript.KeyOf(s.id))
+	kept, updated := summary.Expires.Sub(keepUntil).Abs() < patience, time.Since(summary.Updated).Abs() < patience
+	s.equal("the ID, the expiry and the update", []any{summary.Session, kept, updated, err}, []any{s.id, true, true, nil})
+	s.equal("a repeat of a trimmed event is a duplicate", appended("result", 0).Duplicate, false)
 }

@@ -43,6 +43,7 @@ func Run(t *testing.T, open Open) {
 		{"a catalog lists and reads transcripts", lasting, catalog},
 		{"a transcript is deleted with its commands", lasting, deletion},
 		{"old entries are trimmed with their commands", transcript.Retention{MaxEntries: 10, TTL: time.Hour}, trimming},
+		{"appended events keep a transcript, and their IDs go with them", transcript.Retention{MaxEntries: 10, TTL: time.Hour}, appending},
 		{"a transcript expires", transcript.Retention{MaxEntries: 10, TTL: time.Second}, expiry},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -140,7 +140,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		response := message{Records: s.current(), InFlight: make(map[string]int), Uninformed: s.starting.Load() || s.uninformed.Load()}
 		for _, b := range s.members(response.Records) {
 			if response.Records.paused(b) {
-				response.InFlight[b.key()] = b.InFlight
+				response.InFlight[b.key()] = s.draining(b, response.Records)
 			}
 		}
 		return response, nil

@@ -52,6 +52,8 @@ type Config struct {
 
 	// Receivers returns the regions to which this one's jobs have recently moved.
 	Receivers func() []string
+	// Answers counts the answers on this node's sockets that a pool's member had begun at a time, and still sends.
+	Answers func(pool, member string, since time.Time) int
 	// Released is called when Holds may have stopped returning true.
 	Released func()
 }
@@ -252,12 +254,21 @@ func (s *Service) status(include func(Backend) bool) (status Status) {
 	return status
 }
 
+// draining returns what a pause of a backend still waits for on this node. Hosts counts that itself for a whole route.
+func (s *Service) draining(b Backend, rs records) int {
+	if b.Name == wholeRoute || s.cfg.Answers == nil {
+		return b.InFlight
+	}
+	return b.InFlight + s.cfg.Answers(b.Pool, b.Name, time.UnixMilli(rs.latest(b).At))
+}
+
 // view describes a backend. The caller holds s.mu.
 func (s *Service) view(b Backend) View {
 	v := View{Pool: b.Pool, Name: b.Name, State: stateRunning, InFlight: b.InFlight}
 	if !s.records.paused(b) {
 		return v
 	}
+	v.InFlight = s.draining(b, s.records)
 	for _, r := range s.reports {
 		v.InFlight += r.InFlight[b.key()]
 	}

@@ -45,3 +45,15 @@ func (found copies) choose(epoch uint64) located {
 	}
 	return found[epoch]
 }
+
+// opening returns every copy of a session that can serve a socket now.
+func (all answers) opening(key transcript.Key, routeTo func(place string) route) (found []located) {
+	for place, a := range all {
+		for _, c := range a.Copies {
+			if at := (located{c, routeTo(place)}); c.Key == key && at.opens() {
+				found = append(found, at)
+			}
+		}
+	}
+	return found
+}

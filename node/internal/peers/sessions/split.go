@@ -16,8 +16,13 @@ import (
 const splitPage = 100
 
 // split is a session that has a transcript here, and may have another elsewhere. It holds how far the appended events
-// have been copied, by the epoch of the other transcript.
-type split map[uint64]protocol.Cursor
+// have been copied to each other transcript.
+type split map[counterpart]protocol.Cursor
+
+type counterpart struct {
+	route
+	epoch uint64
+}
 
 // keepDirectory reads the other places' lists, and copies between the transcripts of split sessions, until ctx ends.
 func (s *Service) keepDirectory(ctx context.Context) {
@@ -39,9 +44,9 @@ func (s *Service) keepDirectory(ctx context.Context) {
 	}
 }
 
-// mend copies the events that servers and jobs have appended here to a session's other transcripts: to a later one,
-// which clients will get, and to one that a client has open. Their IDs keep them from being recorded twice. It returns
-// false if another region turns out to have the same store.
+// mend copies the events that servers and jobs have appended here to a session's other transcripts: to those of other
+// regions, and to a member's that clients will get or have open. Their IDs keep them from being recorded twice. It
+// returns false if another region turns out to have the same store.
 func (s *Service) mend(ctx context.Context, keys []transcript.Key, splits map[transcript.Key]split) bool {
 	members, regions := s.searchMembers(keys...), s.regions.search(keys...)
 	absent := len(members.where(answer.mayHideTranscripts))+len(regions.where(answer.mayHideTranscripts)) > 0
@@ -50,20 +55,20 @@ func (s *Service) mend(ctx context.Context, keys []transcript.Key, splits map[tr
 		if err != nil {
 			break
 		}
-		found := make(copies)
-		found.add(members, key, func(id string) route { return route{member: id} })
-		found.add(regions, key, func(region string) route { return route{region: region} })
-		if s.shared() && found[own.Epoch].opens() {
-			return false
-		}
-		maps.DeleteFunc(found, func(epoch uint64, c located) bool { return epoch == own.Epoch || !c.opens() })
-		if own.Session == "" || len(found) == 0 && !absent {
+		others := slices.Concat(
+			members.opening(key, func(id string) route { return route{member: id} }),
+			regions.opening(key, func(region string) route { return route{region: region} }))
+		others = slices.DeleteFunc(others, func(c located) bool { return c.member == s.NodeID })
+		if own.Session == "" || len(others) == 0 && !absent {
 			delete(splits, key)
 			continue
 		}
-		for epoch, other := range found {
-			if epoch > own.Epoch || other.InUse {
-				splits[key][epoch] = s.copyAppended(ctx, own, splits[key][epoch], other.route)
+		for _, c := range others {
+			if s.shared() && c.Epoch == own.Epoch {
+				return false
+			}
+			if other := (counterpart{c.route, c.Epoch}); c.region != "" || c.Epoch >= own.Epoch || c.InUse {
+				splits[key][other] = s.copyAppended(ctx, own, splits[key][other], c.route)
 			}
 		}
 	}

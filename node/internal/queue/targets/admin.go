@@ -97,6 +97,9 @@ func (s *Service) view(host string, v queue.View) apiwire.Target {
 		t.MaxBacklog = &b.Value
 	}
 	if o := s.policy.override(host); !o.Empty() {
+		if o.Paused && s.Answers != nil {
+			t.InFlight += s.Answers(host, time.UnixMilli(o.SetAt))
+		}
 		t.Ordered = &apiwire.Ordered{
 			Paused: o.Paused, RPS: o.RPS, MaxConcurrent: o.MaxConcurrent, Until: o.LimitsUntil, At: o.SetAt,
 		}

@@ -2,6 +2,7 @@ package targets
 
 import (
 	"context"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 )
@@ -10,6 +11,9 @@ import (
 type Service struct {
 	// Resumed, unless nil, ends a host's waits outside the queues. It must be set before the first Pause.
 	Resumed func(ctx context.Context, host string) error
+	// Answers, unless nil, counts the answers on sockets that a host had begun at a time, and still sends. They are in
+	// flight while the host is paused. It must be set before the first request.
+	Answers func(host string, since time.Time) int
 
 	policy         *Policy
 	jobs, webhooks *queue.Queue

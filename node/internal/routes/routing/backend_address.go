@@ -70,3 +70,8 @@ func (r *Route) opaqueName(member string) string {
 	}
 	return member
 }
+
+// ShowsAs reports whether BackendHeader names a pool's member, for a visitor or for anyone else.
+func (r *Route) ShowsAs(member, header string) bool {
+	return header == member || header == r.opaqueName(member)
+}

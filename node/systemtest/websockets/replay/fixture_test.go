@@ -143,7 +143,7 @@ func (w *world) serveMessage(conn *websocket.Conn, login string) bool {
 	case "count":
 		go func() {
 			for i := 1; i <= n && conn.Write(ctx, websocket.MessageText, []byte(strconv.Itoa(i))) == nil; i++ {
-				time.Sleep(time.Second)
+				ctxtime.Sleep(ctx, time.Second)
 			}
 		}()
 	default:

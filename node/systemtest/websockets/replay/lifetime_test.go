@@ -163,11 +163,15 @@ func TestAnswersOutlastTheRestartOfAnyNode(t *testing.T) {
 func TestNewSessionsDoNotWaitForADeadNode(t *testing.T) {
 	run(t, func(w *world) {
 		nodes := w.cluster("a", "b")
+		for i := range 10 {
+			w.open(nodes[0], visit{id: "chat-" + uuid(i), login: "ada"}).expect("connected").conn.CloseNow()
+		}
 		nodes[1].Kill(nodetest.ProcessDeath)
 		time.Sleep(5 * time.Second)
 		unrecorded := 0
 		for i := range 10 {
 			w.open(nodes[0], visit{id: uuid(i)}).expect("connected").say("hello")
+			w.open(nodes[0], visit{id: "new-" + uuid(i), login: "ada"}).expect("connected").say("hello")
 			if named := w.open(nodes[0], visit{id: "chat-" + uuid(i), login: "ada"}); named.next() == "unrecorded" {
 				unrecorded++
 				named.expect("connected").sendAs(protocol.TypeRelay, "hello")
@@ -175,7 +179,7 @@ func TestNewSessionsDoNotWaitForADeadNode(t *testing.T) {
 			}
 		}
 		if unrecorded == 0 || unrecorded == 10 {
-			w.t.Errorf("%d of 10 names are unrecorded, want those of the dead node", unrecorded)
+			w.t.Errorf("%d of 10 earlier names are unrecorded, want those of the dead node", unrecorded)
 		}
 	})
 }
