@@ -26,6 +26,7 @@ type commands struct {
 	Overload overloadCmd `cmd:"" help:"Measure useful work and a light user's wait as the load on a simulated service rises."`
 	Cache    cacheCmd    `cmd:"" help:"Measure balancers in front of simulated inference servers that cache prompts."`
 	WS       wsCmd       `cmd:"" name:"ws" help:"Measure WebSocket sessions against a proxy that records nothing, or against Centrifugo."`
+	Appends  appendsCmd  `cmd:"" help:"Measure a server's appends to sessions, beside Centrifugo's publications."`
 	Fleet    fleetCmd    `cmd:"" help:"Measure how much work a cluster does, and what its membership costs."`
 
 	Sinks sinksCmd `cmd:"" hidden:"" help:"The target and the webhook receiver, as e2e starts them."`

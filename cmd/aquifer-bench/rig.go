@@ -58,10 +58,11 @@ func (r rig) startNode(ctx context.Context, name string, setup nodeSetup) (*disp
 	return d, r.Start(ctx, d.Supervisor)
 }
 
-func (r rig) startValkey(ctx context.Context) (*harness.Supervisor, error) {
+func (r rig) startValkey(ctx context.Context, args ...string) (*harness.Supervisor, error) {
 	valkey, err := harness.NewValkey(r.Dir)
 	if err != nil {
 		return nil, err
 	}
+	valkey.Args = append(valkey.Args, args...)
 	return valkey, r.Start(ctx, valkey)
 }

@@ -23,6 +23,8 @@ type wsCmd struct {
 	Duration time.Duration `help:"How long each proxy is loaded in a round." default:"5s"`
 	Rounds   int           `help:"Rounds; in each one every proxy is loaded once." default:"5"`
 	JSON     bool          `name:"json" help:"Print JSON instead of tables."`
+
+	syncValkey bool
 }
 
 // Help returns the command's detailed help.

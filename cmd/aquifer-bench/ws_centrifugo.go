@@ -23,6 +23,7 @@ var centrifugo = thirdParty{program: wsCentrifugo, readyPath: "/health", configu
 const centrifugoConfig = `http_server: {address: 127.0.0.1, port: %s}
 engine: {type: redis, redis: {address: "%s"}}
 client: {insecure: true}
+http_api: {insecure: true}
 channel:
   without_namespace: {history_size: 10000, history_ttl: 24h, force_recovery: true}
 websocket: {use_write_buffer_pool: true}

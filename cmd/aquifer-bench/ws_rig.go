@@ -57,6 +57,10 @@ func (c *wsCmd) startProxy(ctx context.Context, servers rig, s *wsRig, name stri
 	env := map[string]string{"AQUIFER_WS_STORE": name}
 	maps.Copy(env, c.env())
 	setup := nodeSetup{env: env}
+	var valkeyArgs []string
+	if c.syncValkey {
+		valkeyArgs = []string{"--appendonly", "yes", "--appendfsync", "always"}
+	}
 	switch name {
 	case wsBare:
 		return servers.startSelf(ctx, "ws-proxy", c.env())
@@ -65,12 +69,15 @@ func (c *wsCmd) startProxy(ctx context.Context, servers rig, s *wsRig, name stri
 		env["AQUIFER_WS_MAX_CLIENT_CONNECTIONS"] = "1000000" // the default for routes is 1,000
 		setup.targets = fmt.Sprintf("routes:\n  bench: {url: %q}\n", "http://"+s.backend)
 	case wsCentrifugo:
-		if s.valkey, err = servers.startValkey(ctx); err != nil {
+		if err := centrifugo.check(); err != nil {
+			return nil, err
+		}
+		if s.valkey, err = servers.startValkey(ctx, valkeyArgs...); err != nil {
 			return nil, err
 		}
 		return centrifugo.start(ctx, servers, s.valkey.Addr)
 	case wsValkey:
-		s.valkey, err = servers.startValkey(ctx)
+		s.valkey, err = servers.startValkey(ctx, valkeyArgs...)
 		if errors.Is(err, harness.ErrNoValkey) {
 			return nil, fmt.Errorf("%w, --stores=pebble runs without it", err)
 		}
