@@ -2,7 +2,7 @@ package sessions_test
 
 import (
 	"context"
-	"encoding/json"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -102,8 +102,8 @@ func awaitLiveRegion(t *testing.T, n *server) {
 		resp, err := http.Get("http://" + n.addr + "/regions")
 		check(t, err)
 		defer resp.Body.Close()
-		var view json.RawMessage
-		check(t, json.NewDecoder(resp.Body).Decode(&view))
+		view, err := io.ReadAll(resp.Body)
+		check(t, err)
 		return strings.Contains(string(view), `"state":"live"`)
 	}))
 }
@@ -114,10 +114,11 @@ func awaitRunningJob(t *testing.T, nodes []*server) (runner *server) {
 		for _, runner = range nodes {
 			c, err := client.New("http://"+runner.addr, nil)
 			check(t, err)
-			for listed, err := range c.List(ctx, client.Query{Scope: client.ScopeNode, Status: "queued"}) {
+			for j, err := range c.List(ctx, client.Query{Scope: client.ScopeNode}) {
 				check(t, err)
-				j, err := c.Get(ctx, listed.JobID)
-				return err == nil && len(j.Attempts) > 0
+				if j.Progress.Phase == "running" {
+					return true
+				}
 			}
 		}
 		return false

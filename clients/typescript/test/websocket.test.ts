@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { afterEach, test } from "node:test";
-import { ResumingWebSocket } from "aquifer-client";
+import { ResumingWebSocket, type ResumingWebSocketOptions } from "aquifer-client";
 import { buildSchema } from "graphql";
 import { createClient } from "graphql-ws";
 import { useServer } from "graphql-ws/use/ws";
@@ -76,4 +76,39 @@ test("a named session opens again with its history", async () => {
   await once(second, "message");
   second.close();
   assert.deepEqual(history, ["sent", "question", "message", answer]);
+});
+
+test("a socket with reconnect outlasts its backend connections, and a later one pages back", async () => {
+  let connections = 0;
+  backend.on("connection", (peer) => {
+    peer.on("message", (data) => {
+      peer.send(`${data} back`, () => (++connections === 1 ? peer.terminate() : peer.close(1000)));
+    });
+  });
+  const open = (options: ResumingWebSocketOptions) =>
+    new ResumingWebSocket(site, {
+      session: "chat-43",
+      createSocket: (url, protocols) => new NodeSocket(url, protocols, { headers: { Cookie: "sid=ada" } }),
+      ...options,
+    });
+  const first = open({ reconnect: true });
+  const seen: string[] = [];
+  first.onmessage = ({ data }) => seen.push(data);
+  await once(first, "open");
+  for (const question of ["a", "b", "c"]) {
+    first.send(question);
+    await once(first, "reconnect");
+  }
+  first.close();
+  assert.deepEqual(seen, ["a back", "b back", "c back"]);
+  const second = open({ last: 1 });
+  const paged: string[] = [];
+  second.onmessage = ({ data }) => paged.push(data);
+  await once(second, "open");
+  while (second.history.earlier) paged.unshift(...(await second.earlier(2)).map(({ data }) => data));
+  second.close();
+  assert.deepEqual(
+    [paged, second.history],
+    [seen, { earlier: false, trimmed: false, unavailable: false, lost: false }],
+  );
 });
