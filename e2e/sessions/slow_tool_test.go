@@ -24,6 +24,8 @@ const (
 	toolChatFolder = "../../deploy/chat/"
 	toolQuestion   = "You: How long is this?"
 	toolResult     = "Tool: Your question has 4 words."
+
+	unavailableNotice = "The history is unavailable."
 )
 
 // The user asks in ord and closes the tab. The node that runs the tool's job is killed, and the chat is opened in ams.
@@ -58,7 +60,8 @@ func TestSlowToolsResultArrivesOnceInAnotherRegion(t *testing.T) {
 
 		tab, _ = openTab(t, window, abroad)
 		if !replicated {
-			awaitChat(t, tab, "The history is unavailable.")
+			// The transcript is on either region's disk.
+			awaitPage(t, tab, func(shown string) bool { return shown == toolQuestion || shown == unavailableNotice })
 			runner.start(t)
 		}
 		awaitChat(t, tab, toolQuestion, toolResult)
@@ -143,15 +146,20 @@ func evaluate(t *testing.T, tab context.Context, script string) string {
 // awaitChat waits until the page shows exactly these messages and notices.
 func awaitChat(t *testing.T, tab context.Context, lines ...string) {
 	t.Helper()
+	awaitPage(t, tab, func(shown string) bool { return shown == strings.Join(lines, "|") })
+}
+
+func awaitPage(t *testing.T, tab context.Context, reached func(shown string) bool) {
+	t.Helper()
 	const shown = `[...document.querySelectorAll("p")].map((p) => p.textContent).filter(Boolean).join("|")`
 	for start := time.Now(); ; <-time.After(100 * time.Millisecond) {
 		got := evaluate(t, tab, shown)
-		if got == strings.Join(lines, "|") {
-			t.Logf("%q after %v", lines, time.Since(start).Round(time.Millisecond))
+		if reached(got) {
+			t.Logf("%q after %v", got, time.Since(start).Round(time.Millisecond))
 			return
 		}
 		if time.Since(start) > patience || strings.Count(got, "Tool:") > 1 {
-			t.Fatalf("the page shows %q, want %q", got, lines)
+			t.Fatalf("the page shows %q", got)
 		}
 	}
 }

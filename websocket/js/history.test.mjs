@@ -85,6 +85,21 @@ test("history reports what the page lacks", async (t) => {
   }
 });
 
+test("an inbox whose node is down reports that before it opens, and while it is open", async (t) => {
+  const f = start(t, { session: "s", reconnect: true });
+  f.ws.onhistory = () => f.seen.push(`unavailable ${f.ws.history.unavailable}`);
+  for (const [after, opened] of [["", ["open"]], ["after=7-0", []]]) {
+    for (let i = 0; i < 2; i++) {
+      f.reject(failed("handshake_rejected", 503));
+      f.nextAttempt();
+    }
+    assert.deepEqual([await f.events(), position(f)], [["unavailable true"], after]);
+    assert.deepEqual(await f.connect(), [...opened, "unavailable false"]);
+    f.drop();
+    f.nextAttempt();
+  }
+});
+
 test("earlier pages back on sockets of its own, one call after another", async (t) => {
   const f = start(t, { session: "s", sent: true, last: 1 });
   await connect(f, { stream_id: "7-5", earlier: 5 }, event(6, "6"));

@@ -806,7 +806,8 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
     if (session && /^[0-9a-f-]{36}$/i.test(session)) parameters.push(`client_key=${browserKey()}`);
     const create = socketFactory(all, NativeWebSocket ?? globalThis.WebSocket);
     const shared = { ...SITE_OPTIONS, url: this.#url, sessionId, token, subprotocols };
-    this.#history = new HistoryTracker(all, (page) => {
+    const onChange = () => queueTask(() => this.#readyState < this.CLOSING && this.dispatchEvent(new Event("history")));
+    this.#history = new HistoryTracker(all, onChange, (page) => {
       const address = withParameters(this.#url, [...parameters, ...page]);
       return { ...shared, createSocket: (_, protocol) => create(address, protocol) };
     });
@@ -860,9 +861,19 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
   set binaryType(type) {
     if (type === "blob" || type === "arraybuffer") this.#binaryType = type;
   }
-  /** Read it after the events open and reconnect, and after earlier. */
   get history() {
     return this.#history.state;
+  }
+  /**
+   * The property history has changed. That can precede open.
+   *
+   * @type {Listener<"history"> | null}
+   */
+  get onhistory() {
+    return eventHandler(this, "history");
+  }
+  set onhistory(handler) {
+    setEventHandler(this, "history", handler);
   }
   /**
    * With the option reconnect, a new backend connection has replaced the old one. It has none of the old one's state.
@@ -993,6 +1004,7 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
     if (this.#hasFallback && this.#backlog && reason === "handshake_rejected") throw new NoSessionError(error.message);
     if (!isTemporary(code) || reason === "backend_refused" && this.#backlog && !this.#persists) throw error;
     this.#rejection = error;
+    if (reason === "handshake_rejected" && code === 503) this.#history.update({ unavailable: true });
   }
   #connected(protocol = "") {
     this.#outage = null;
@@ -1068,7 +1080,7 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
   #disconnected(cause) {
     const code = cause instanceof CloseError ? cause.code : 0;
     if (code >= 3e3 && code === this.#closing?.code) throw cause;
-    if (this.#persists && this.history.unavailable && !this.#backlog) throw new LossError(cause.message);
+    if (this.#persists && this.#history.unrecorded && !this.#backlog) throw new LossError(cause.message);
     const mayBeRefusal = this.#outage && (code === 1006 || cause instanceof NoNodeError);
     this.#online = false;
     this.#standIn?.disconnected();
@@ -1123,7 +1135,7 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
   #mayReopen(error) {
     if (!(error instanceof CloseError)) return error instanceof LossError || error instanceof GapError;
     const { code } = error;
-    if (code === 1e3) return !this.history.unavailable || Date.now() - this.#connectedAt >= HEALTHY_AFTER_MS;
+    if (code === 1e3) return !this.#history.unrecorded || Date.now() - this.#connectedAt >= HEALTHY_AFTER_MS;
     return code === CONNECTION_LOST || code < 3e3 && code !== 1008 && code !== 1009;
   }
   #reopen() {
@@ -1207,7 +1219,10 @@ var HistoryTracker = class {
   state = { earlier: false, trimmed: false, unavailable: false, lost: false };
   cursor;
   // of the last recorded entry that the page has
+  unrecorded = false;
+  // the latest socket has had that status
   #last;
+  #onChange;
   #pageOptions;
   /** @type {string | undefined} */
   #until;
@@ -1220,11 +1235,13 @@ var HistoryTracker = class {
   // a connection's first messages after its store has failed, which may be recorded all the same
   /**
    * @param {ResumingOptions} options
+   * @param {() => void} onChange
    * @param {(parameters: string[]) => Options} pageOptions Returns the options of a Session that reads one page.
    */
-  constructor({ from, last }, pageOptions) {
+  constructor({ from, last }, onChange, pageOptions) {
     this.cursor = from ?? START;
     this.#last = last;
+    this.#onChange = onChange;
     this.#pageOptions = pageOptions;
   }
   /** Where the replay of a new backend connection begins. */
@@ -1233,11 +1250,12 @@ var HistoryTracker = class {
   }
   /** @param {Message | undefined} replaying The first status of a new backend connection, unless that is unrecorded. */
   begin(replaying) {
-    if (!replaying) return this.#update({ unavailable: true });
+    this.unrecorded = !replaying;
+    if (!replaying) return;
     const { stream_id: start, oldest, earlier } = replaying;
     const skips = this.cursor !== START && start !== void 0 && start !== this.cursor;
-    if (skips) this.#update({ lost: true });
-    if (this.#until === void 0) this.#update({ trimmed: Boolean(oldest), earlier: Boolean(earlier) });
+    if (skips) this.update({ lost: true });
+    if (this.#until === void 0) this.update({ trimmed: Boolean(oldest), earlier: Boolean(earlier) });
     this.#until ??= start ?? START;
     if (start && epochOf(start) !== epochOf(this.cursor)) this.cursor = start;
   }
@@ -1248,12 +1266,15 @@ var HistoryTracker = class {
    */
   advance(message) {
     const { type, state, reason, stream_id: cursor = START } = message;
-    if (state === "unrecorded" && !this.state.unavailable) this.#relayed = /* @__PURE__ */ new Set();
-    if (state === "replaying" || state === "unrecorded") this.#update({ unavailable: state === "unrecorded" });
-    if (reason === "transcript_lost") this.#update({ lost: true });
+    if (state === "unrecorded" && !this.unrecorded) this.#relayed = /* @__PURE__ */ new Set();
+    if (state === "replaying" || state === "unrecorded") {
+      this.unrecorded = state === "unrecorded";
+      this.update({ unavailable: this.unrecorded });
+    }
+    if (reason === "transcript_lost") this.update({ lost: true });
     if (type === "status") return false;
     const key = `${message.generation} ${message.message_id}`;
-    if (this.state.unavailable) {
+    if (this.unrecorded) {
       if (this.#relayed && this.#relayed.size < MAX_RELAYED) this.#relayed.add(key);
       return hasContent(message);
     }
@@ -1292,12 +1313,15 @@ var HistoryTracker = class {
       until = start ?? until;
     }
     if (this.state.earlier) this.#until = until;
-    this.#update(changes);
+    this.update(changes);
     return found;
   }
   /** @param {Partial<SessionHistory>} changes */
-  #update(changes) {
-    this.state = { ...this.state, ...changes };
+  update(changes) {
+    const state = { ...this.state, ...changes };
+    if (JSON.stringify(state) === JSON.stringify(this.state)) return;
+    this.state = state;
+    this.#onChange();
   }
 };
 async function readPage(options) {

@@ -109,48 +109,50 @@ session!==void 0;checkNamedOptions(all);this.#reconnects=all.reconnect===true;th
 this.#probe=all.createSocket?null:new RefusalProbe(this.#url);const sessionId=session??randomUuid();const parameters=[`session_id=${encodeURIComponent(sessionId)}`,
 "on_gap=message"];parameters.push("heartbeat=true","parts=true",session?"named=true":"confirm=true",...sent?["commands=true"]:[]);if(session&&/^[0-9a-f-]{36}$/i.
 test(session))parameters.push(`client_key=${browserKey()}`);const create=socketFactory(all,NativeWebSocket??globalThis.WebSocket);const shared={...SITE_OPTIONS,
-url:this.#url,sessionId,token,subprotocols};this.#history=new HistoryTracker(all,page=>{const address=withParameters(this.#url,[...parameters,...page]);return{...shared,
-createSocket:(_,protocol)=>create(address,protocol)}});const createSocket=(_,protocol)=>{const start=startParameter(this.#session.cursor,this.#history.start);const live=[
-...parameters,"on_loss=close","on_store_failure=relay",...start?[start]:[]];this.#socket=create(withParameters(this.#url,live),protocol);return this.#socket};const onRetry=cause=>this.#disconnected(
+url:this.#url,sessionId,token,subprotocols};const onChange=()=>queueTask(()=>this.#readyState<this.CLOSING&&this.dispatchEvent(new Event("history")));this.#history=
+new HistoryTracker(all,onChange,page=>{const address=withParameters(this.#url,[...parameters,...page]);return{...shared,createSocket:(_,protocol)=>create(address,
+protocol)}});const createSocket=(_,protocol)=>{const start=startParameter(this.#session.cursor,this.#history.start);const live=[...parameters,"on_loss=close","o\
+n_store_failure=relay",...start?[start]:[]];this.#socket=create(withParameters(this.#url,live),protocol);return this.#socket};const onRetry=cause=>this.#disconnected(
 cause);const atSite={[AT_SITE]:this.#site};this.#session=new Session({...shared,...atSite,createSocket,onRetry});if(!session)for(const type of UNLOAD_EVENTS)globalThis.
 addEventListener?.(type,this.#onUnload);this.#startAfterPredecessor()}#startAfterPredecessor(){const{host,pathname}=this.#url;const predecessor=[..._ResumingWebSocket.#closedOffline].
 find(old=>old.#url.host===host&&old.#url.pathname===pathname);if(!predecessor)return this.#run();new Promise(resolve=>{predecessor.#successors.push(()=>resolve(
 void 0));setTimeout(resolve,SUCCESSOR_MS.limit)}).then(this.#run);if(!predecessor.#online)predecessor.#site.retryNow?.()}#run=()=>{if(!this.#ended)this.#session.
 run(message=>this.#receive(message)).catch(error=>this.#fail(error))};get url(){return this.#url.href}get readyState(){return this.#readyState}get protocol(){return this.#protocol}get extensions(){
 return""}get bufferedAmount(){return this.#bufferedAmount}get binaryType(){return this.#binaryType}set binaryType(type){if(type==="blob"||type==="arraybuffer")this.#binaryType=
-type}get history(){return this.#history.state}get onreconnect(){return eventHandler(this,"reconnect")}set onreconnect(handler){setEventHandler(this,"reconnect",
-handler)}async earlier(count){checkCount("count",count);if(this.#readyState===this.CONNECTING)throw new DOMException("earlier needs an open socket","InvalidStat\
-eError");return(await this.#history.earlier(count)).map(message=>this.#event(contentOf(message),message))}send(data){if(this.#readyState===this.CONNECTING)throw new DOMException(
-"send needs an open socket, but it is still connecting","InvalidStateError");if(this.#readyState===this.OPEN&&this.#standIn?.absorbsSent(data))return;const{size,
-payload}=outgoing(data);this.#bufferedAmount+=size;if(!this.#online&&this.#readyState===this.OPEN)this.#unsent?.push(data);if(this.#readyState!==this.OPEN||this.#ended)
-return;const id=this.#idPrefix+ ++this.#sendCount;this.#unconfirmed.set(id,size);if(!this.#reading&&!(payload instanceof Promise))return this.#submit(payload,id);
-const reading=Promise.all([payload,this.#reading]).then(([read])=>{if(this.#reading===reading)this.#reading=null;this.#submit(read,id)},error=>this.#fail(error));
-this.#reading=reading}close(code,reason=""){const number=code===void 0?reason?1e3:1005:Math.round(code);if(code!==void 0&&number!==1e3&&!(number>=3e3&&number<=4999)){
-throw new DOMException(`code must be 1000 or 3000 to 4999, got ${code}`,"InvalidAccessError")}if(byteLength(reason)>123)throw new DOMException(`reason must have\
- at most 123 bytes, got ${byteLength(reason)}`,"SyntaxError");if(this.#readyState>=this.CLOSING)return;const connecting=this.#readyState===this.CONNECTING;this.#readyState=
-this.CLOSING;this.#closing={code:number,reason:String(reason),wasClean:true};if(connecting)this.#leave(new Error("the socket was closed before it opened"));else
-this.#continueClosing()}#continueClosing(){if(!this.#closing||this.#ended)return;if(!this.#online){_ResumingWebSocket.#closedOffline.add(this);this.#queueClose(
-ABNORMAL_CLOSURE)}if(this.#unconfirmed.size>0)return;if(this.#named)return this.#leave(this.#closing);this.#site.onlyClosing=true;if(this.#online)this.#sendClose();
-this.#queueClose(this.#closing)}#submit(payload,id){try{if(!this.#ended)this.#session.send(payload,id)}catch(error){this.#log(error);this.#leave({code:1009,reason:"\
-message too big",wasClean:true})}}#receive(message){const{type,message_id:id}=message;const abandoned=this.#reconnects&&message.reason==="maybe_executed";if(type===
-"command_recorded"||type==="command_relayed"||abandoned){this.#bufferedAmount-=this.#unconfirmed.get(id)??0;this.#unconfirmed.delete(id);this.#continueClosing()}else if(type===
-"error"){this.#receiveError(message)}else if(message.state==="connected"){this.#connected(message.subprotocol)}else if(this.#backlog){this.#backlog.push(message)}else{
-if(type!=="status")this.#outage=null;this.#queueMessage(message);if(type==="loss")throw closeOrLoss(message)}}#receiveError(message){const{reason,code=0}=message;
-if(reason!=="handshake_rejected"&&reason!=="backend_refused"){throw closeOrLoss(message)}const error=new Error(`${reason} with status ${code}${message.error?`: ${message.
-error}`:""}`);if(this.#hasFallback&&this.#backlog&&reason==="handshake_rejected")throw new NoSessionError(error.message);if(!isTemporary(code)||reason==="backen\
-d_refused"&&this.#backlog&&!this.#persists)throw error;this.#rejection=error}#connected(protocol=""){this.#outage=null;this.#online=this.#site.expendable=true;this.#probe?.
-reset();this.#unsent?.splice(0);if(this.#backlog&&!this.#named)this.#socket?.send('{"type":"opened","message_id":"opened"}');if(this.#mayUnload)this.#onUnload({
-type:"beforeunload"});const returns=this.#connectedAt>0;if(this.#backlog)this.#queueOpen(this.#backlog,protocol);if(returns)queueTask(()=>this.#online&&this.#standIn?.
-reconnected());this.#continueClosing()}#queueOpen(backlog,protocol){this.#backlog=null;this.#connectedAt=Date.now();this.#standIn??=new StandIn(`${this.#url.search}\
- ${protocol}`,content=>this.#dispatchMessage(content));queueTask(()=>{if(this.#readyState>=this.CLOSING)return;const type=this.#readyState===this.OPEN?"reconnec\
-t":"open";this.#readyState=this.OPEN;this.#protocol=protocol;this.dispatchEvent(new Event(type))});this.#history.begin(backlog.find(({state})=>state==="replayin\
-g"));for(const message of backlog)this.#queueMessage(message)}#queueMessage(message){if(!this.#history.advance(message))return;if(message.type==="command"&&message.
-message_id?.startsWith(this.#idPrefix))return;const content=contentOf(message);const delivered={...message,stream_id:this.#history.cursor};const fromBackend=message.
-type==="event"&&!isAppended(message);queueTask(()=>{if(!(fromBackend&&this.#standIn?.absorbsReceived(content)))this.#dispatchMessage(content,delivered)})}#dispatchMessage(content,message={
-type:"event"}){if(this.#readyState===this.OPEN)this.dispatchEvent(this.#event(content,message))}#event(content,message){let data=typeof content==="string"?content:
-content.buffer;if(typeof data!=="string"&&this.#binaryType==="blob")data=new Blob([data]);const fields={data,origin:this.#url.origin,lastEventId:isAppended(message)&&
-message.message_id||""};const event=messageEvent(message.type==="event"?"message":"sent",fields);return Object.assign(event,{cursor:message.stream_id??START})}#disconnected(cause){
-const code=cause instanceof CloseError?cause.code:0;if(code>=3e3&&code===this.#closing?.code)throw cause;if(this.#persists&&this.history.unavailable&&!this.#backlog)
+type}get history(){return this.#history.state}get onhistory(){return eventHandler(this,"history")}set onhistory(handler){setEventHandler(this,"history",handler)}get onreconnect(){
+return eventHandler(this,"reconnect")}set onreconnect(handler){setEventHandler(this,"reconnect",handler)}async earlier(count){checkCount("count",count);if(this.#readyState===
+this.CONNECTING)throw new DOMException("earlier needs an open socket","InvalidStateError");return(await this.#history.earlier(count)).map(message=>this.#event(contentOf(
+message),message))}send(data){if(this.#readyState===this.CONNECTING)throw new DOMException("send needs an open socket, but it is still connecting","InvalidState\
+Error");if(this.#readyState===this.OPEN&&this.#standIn?.absorbsSent(data))return;const{size,payload}=outgoing(data);this.#bufferedAmount+=size;if(!this.#online&&
+this.#readyState===this.OPEN)this.#unsent?.push(data);if(this.#readyState!==this.OPEN||this.#ended)return;const id=this.#idPrefix+ ++this.#sendCount;this.#unconfirmed.
+set(id,size);if(!this.#reading&&!(payload instanceof Promise))return this.#submit(payload,id);const reading=Promise.all([payload,this.#reading]).then(([read])=>{
+if(this.#reading===reading)this.#reading=null;this.#submit(read,id)},error=>this.#fail(error));this.#reading=reading}close(code,reason=""){const number=code===void 0?
+reason?1e3:1005:Math.round(code);if(code!==void 0&&number!==1e3&&!(number>=3e3&&number<=4999)){throw new DOMException(`code must be 1000 or 3000 to 4999, got ${code}`,
+"InvalidAccessError")}if(byteLength(reason)>123)throw new DOMException(`reason must have at most 123 bytes, got ${byteLength(reason)}`,"SyntaxError");if(this.#readyState>=
+this.CLOSING)return;const connecting=this.#readyState===this.CONNECTING;this.#readyState=this.CLOSING;this.#closing={code:number,reason:String(reason),wasClean:true};
+if(connecting)this.#leave(new Error("the socket was closed before it opened"));else this.#continueClosing()}#continueClosing(){if(!this.#closing||this.#ended)return;
+if(!this.#online){_ResumingWebSocket.#closedOffline.add(this);this.#queueClose(ABNORMAL_CLOSURE)}if(this.#unconfirmed.size>0)return;if(this.#named)return this.#leave(
+this.#closing);this.#site.onlyClosing=true;if(this.#online)this.#sendClose();this.#queueClose(this.#closing)}#submit(payload,id){try{if(!this.#ended)this.#session.
+send(payload,id)}catch(error){this.#log(error);this.#leave({code:1009,reason:"message too big",wasClean:true})}}#receive(message){const{type,message_id:id}=message;
+const abandoned=this.#reconnects&&message.reason==="maybe_executed";if(type==="command_recorded"||type==="command_relayed"||abandoned){this.#bufferedAmount-=this.#unconfirmed.
+get(id)??0;this.#unconfirmed.delete(id);this.#continueClosing()}else if(type==="error"){this.#receiveError(message)}else if(message.state==="connected"){this.#connected(
+message.subprotocol)}else if(this.#backlog){this.#backlog.push(message)}else{if(type!=="status")this.#outage=null;this.#queueMessage(message);if(type==="loss")throw closeOrLoss(
+message)}}#receiveError(message){const{reason,code=0}=message;if(reason!=="handshake_rejected"&&reason!=="backend_refused"){throw closeOrLoss(message)}const error=new Error(
+`${reason} with status ${code}${message.error?`: ${message.error}`:""}`);if(this.#hasFallback&&this.#backlog&&reason==="handshake_rejected")throw new NoSessionError(
+error.message);if(!isTemporary(code)||reason==="backend_refused"&&this.#backlog&&!this.#persists)throw error;this.#rejection=error;if(reason==="handshake_reject\
+ed"&&code===503)this.#history.update({unavailable:true})}#connected(protocol=""){this.#outage=null;this.#online=this.#site.expendable=true;this.#probe?.reset();
+this.#unsent?.splice(0);if(this.#backlog&&!this.#named)this.#socket?.send('{"type":"opened","message_id":"opened"}');if(this.#mayUnload)this.#onUnload({type:"be\
+foreunload"});const returns=this.#connectedAt>0;if(this.#backlog)this.#queueOpen(this.#backlog,protocol);if(returns)queueTask(()=>this.#online&&this.#standIn?.reconnected());
+this.#continueClosing()}#queueOpen(backlog,protocol){this.#backlog=null;this.#connectedAt=Date.now();this.#standIn??=new StandIn(`${this.#url.search} ${protocol}`,
+content=>this.#dispatchMessage(content));queueTask(()=>{if(this.#readyState>=this.CLOSING)return;const type=this.#readyState===this.OPEN?"reconnect":"open";this.#readyState=
+this.OPEN;this.#protocol=protocol;this.dispatchEvent(new Event(type))});this.#history.begin(backlog.find(({state})=>state==="replaying"));for(const message of backlog)
+this.#queueMessage(message)}#queueMessage(message){if(!this.#history.advance(message))return;if(message.type==="command"&&message.message_id?.startsWith(this.#idPrefix))
+return;const content=contentOf(message);const delivered={...message,stream_id:this.#history.cursor};const fromBackend=message.type==="event"&&!isAppended(message);
+queueTask(()=>{if(!(fromBackend&&this.#standIn?.absorbsReceived(content)))this.#dispatchMessage(content,delivered)})}#dispatchMessage(content,message={type:"eve\
+nt"}){if(this.#readyState===this.OPEN)this.dispatchEvent(this.#event(content,message))}#event(content,message){let data=typeof content==="string"?content:content.
+buffer;if(typeof data!=="string"&&this.#binaryType==="blob")data=new Blob([data]);const fields={data,origin:this.#url.origin,lastEventId:isAppended(message)&&message.
+message_id||""};const event=messageEvent(message.type==="event"?"message":"sent",fields);return Object.assign(event,{cursor:message.stream_id??START})}#disconnected(cause){
+const code=cause instanceof CloseError?cause.code:0;if(code>=3e3&&code===this.#closing?.code)throw cause;if(this.#persists&&this.#history.unrecorded&&!this.#backlog)
 throw new LossError(cause.message);const mayBeRefusal=this.#outage&&(code===1006||cause instanceof NoNodeError);this.#online=false;this.#standIn?.disconnected();
 this.#checkPatience(cause);if(mayBeRefusal)this.#probe?.handshakeFailed();else this.#probe?.reset();for(const start of this.#successors.splice(0))start();this.#continueClosing()}#checkPatience(cause){
 const reachedSite=cause instanceof CloseError?cause.code===1012||cause.code===1013:cause instanceof NoNodeError&&!this.#backlog;const rejection=this.#rejection??
@@ -160,7 +162,7 @@ last:now,attempts:0};const outage=this.#outage;outage.attempts=now-outage.last>S
 rejectedSince??now:void 0;const expired=now-(outage.rejectedSince??now)>=PATIENCE_MS.rejections||now-outage.since>=PATIENCE_MS.failures;if(expired&&!this.#persists&&
 (this.#backlog||outage.attempts>=MIN_ATTEMPTS)){throw new Error(`gave up after ${Math.round((now-outage.since)/1e3)} s: ${(rejection??cause).message}`)}}get#persists(){
 return this.#reconnects&&!this.#closing}#startOver(){this.#backlog=[];this.#session.rewind()}#mayReopen(error){if(!(error instanceof CloseError))return error instanceof
-LossError||error instanceof GapError;const{code}=error;if(code===1e3)return!this.history.unavailable||Date.now()-this.#connectedAt>=HEALTHY_AFTER_MS;return code===
+LossError||error instanceof GapError;const{code}=error;if(code===1e3)return!this.#history.unrecorded||Date.now()-this.#connectedAt>=HEALTHY_AFTER_MS;return code===
 CONNECTION_LOST||code<3e3&&code!==1008&&code!==1009}#reopen(){if(!this.#backlog&&Date.now()-this.#connectedAt>=HEALTHY_AFTER_MS)this.#shortConnections=0;this.#online=
 false;this.#standIn?.disconnected();this.#startOver();const limit=Math.min(DEFAULTS.minBackoffMs*2**this.#shortConnections++,SITE_OPTIONS.maxBackoffMs);this.#reopenTimer=
 setTimeout(this.#run,limit*(1-Math.random()/2))}#onUnload=({type})=>{this.#mayUnload=true;if(this.#online&&!this.#site.onlyClosing)this.#socket?.send(JSON.stringify(
@@ -174,23 +176,24 @@ if(this.#closeQueued)return;this.#closeQueued=true;const closure="wasClean"in ou
 this.CLOSED;this.dispatchEvent(Object.assign(new Event("error"),{error:outcome,message:outcome.message}))})}queueTask(()=>{this.#readyState=this.CLOSED;this.#standIn?.
 stop();this.dispatchEvent(closeEvent(closure))})}#log(error){const lost=this.#unconfirmed.size>0?`; unconfirmed messages: ${this.#unconfirmed.size}`:"";console.
 error(`ResumingWebSocket to ${this.#url.origin}${this.#url.pathname} failed: ${error.message}${lost}`);return error}};var HistoryTracker=class{state={earlier:false,
-trimmed:false,unavailable:false,lost:false};cursor;#last;#pageOptions;#until;#paging=Promise.resolve();#relayed=null;constructor({from,last},pageOptions){this.cursor=
-from??START;this.#last=last;this.#pageOptions=pageOptions}get start(){return this.cursor===START?{last:this.#last}:{from:this.cursor}}begin(replaying){if(!replaying)
-return this.#update({unavailable:true});const{stream_id:start,oldest,earlier}=replaying;const skips=this.cursor!==START&&start!==void 0&&start!==this.cursor;if(skips)
-this.#update({lost:true});if(this.#until===void 0)this.#update({trimmed:Boolean(oldest),earlier:Boolean(earlier)});this.#until??=start??START;if(start&&epochOf(
-start)!==epochOf(this.cursor))this.cursor=start}advance(message){const{type,state,reason,stream_id:cursor=START}=message;if(state==="unrecorded"&&!this.state.unavailable)
-this.#relayed=new Set;if(state==="replaying"||state==="unrecorded")this.#update({unavailable:state==="unrecorded"});if(reason==="transcript_lost")this.#update({
-lost:true});if(type==="status")return false;const key=`${message.generation} ${message.message_id}`;if(this.state.unavailable){if(this.#relayed&&this.#relayed.size<
-MAX_RELAYED)this.#relayed.add(key);return hasContent(message)}if(type==="loss")this.#relayed=null;if(epochOf(cursor)===epochOf(this.cursor)&&!isAfter(cursor,this.
-cursor))return false;this.cursor=cursor;return hasContent(message)&&!this.#relayed?.has(key)}earlier(count){const reading=this.#paging.then(()=>this.#readEarlier(
-count));this.#paging=reading.catch(()=>{});return reading}async#readEarlier(count){let found=[];let until=this.#until??START;const changes={earlier:this.state.earlier};
-while(changes.earlier&&found.length<count){const page=await readPage(this.#pageOptions([`until=${until}`,`last=${count-found.length}`]));const{stream_id:start,epoch,
-oldest,earlier}=page.find(({state})=>state==="replaying")??{};if(epoch!==epochOf(until)||page.some(({reason})=>reason==="transcript_lost"))changes.lost=true;else if(!start)
-throw new Error("the node that has the session is too old to send a part of its history");if(oldest)changes.trimmed=true;changes.earlier=Boolean(earlier)&&isAfter(
-until,start??until);found=[...page.filter(m=>hasContent(m)&&!isAfter(m.stream_id??START,until)),...found];until=start??until}if(this.state.earlier)this.#until=until;
-this.#update(changes);return found}#update(changes){this.state={...this.state,...changes}}};async function readPage(options){const page=[];const atSite={[AT_SITE]:{
-expendable:false,onlyClosing:false,onData(){}}};const onRetry=cause=>{throw cause};const session=new Session({...options,...atSite,onRetry});await session.run(message=>{
-if(message.type==="error")throw closeOrLoss(message);if(message.state==="replay_complete")session.close();else page.push(message)});return page}var StandIn=class _StandIn{static#active=new Set;#opening;#openingLeft=OPENING.
+trimmed:false,unavailable:false,lost:false};cursor;unrecorded=false;#last;#onChange;#pageOptions;#until;#paging=Promise.resolve();#relayed=null;constructor({from,
+last},onChange,pageOptions){this.cursor=from??START;this.#last=last;this.#onChange=onChange;this.#pageOptions=pageOptions}get start(){return this.cursor===START?
+{last:this.#last}:{from:this.cursor}}begin(replaying){this.unrecorded=!replaying;if(!replaying)return;const{stream_id:start,oldest,earlier}=replaying;const skips=this.
+cursor!==START&&start!==void 0&&start!==this.cursor;if(skips)this.update({lost:true});if(this.#until===void 0)this.update({trimmed:Boolean(oldest),earlier:Boolean(
+earlier)});this.#until??=start??START;if(start&&epochOf(start)!==epochOf(this.cursor))this.cursor=start}advance(message){const{type,state,reason,stream_id:cursor=START}=message;
+if(state==="unrecorded"&&!this.unrecorded)this.#relayed=new Set;if(state==="replaying"||state==="unrecorded"){this.unrecorded=state==="unrecorded";this.update({
+unavailable:this.unrecorded})}if(reason==="transcript_lost")this.update({lost:true});if(type==="status")return false;const key=`${message.generation} ${message.
+message_id}`;if(this.unrecorded){if(this.#relayed&&this.#relayed.size<MAX_RELAYED)this.#relayed.add(key);return hasContent(message)}if(type==="loss")this.#relayed=
+null;if(epochOf(cursor)===epochOf(this.cursor)&&!isAfter(cursor,this.cursor))return false;this.cursor=cursor;return hasContent(message)&&!this.#relayed?.has(key)}earlier(count){
+const reading=this.#paging.then(()=>this.#readEarlier(count));this.#paging=reading.catch(()=>{});return reading}async#readEarlier(count){let found=[];let until=this.#until??
+START;const changes={earlier:this.state.earlier};while(changes.earlier&&found.length<count){const page=await readPage(this.#pageOptions([`until=${until}`,`last=${count-
+found.length}`]));const{stream_id:start,epoch,oldest,earlier}=page.find(({state})=>state==="replaying")??{};if(epoch!==epochOf(until)||page.some(({reason})=>reason===
+"transcript_lost"))changes.lost=true;else if(!start)throw new Error("the node that has the session is too old to send a part of its history");if(oldest)changes.
+trimmed=true;changes.earlier=Boolean(earlier)&&isAfter(until,start??until);found=[...page.filter(m=>hasContent(m)&&!isAfter(m.stream_id??START,until)),...found];
+until=start??until}if(this.state.earlier)this.#until=until;this.update(changes);return found}update(changes){const state={...this.state,...changes};if(JSON.stringify(
+state)===JSON.stringify(this.state))return;this.state=state;this.#onChange()}};async function readPage(options){const page=[];const atSite={[AT_SITE]:{expendable:false,
+onlyClosing:false,onData(){}}};const onRetry=cause=>{throw cause};const session=new Session({...options,...atSite,onRetry});await session.run(message=>{if(message.
+type==="error")throw closeOrLoss(message);if(message.state==="replay_complete")session.close();else page.push(message)});return page}var StandIn=class _StandIn{static#active=new Set;#opening;#openingLeft=OPENING.
 messages;#deliver;#library;#pingPattern=/$^/;#reconnecting=false;#respondedAt=Date.now();#pingAt=Date.now();#pingWasReal=false;#interval=STAND_IN_MS.firstInterval;#pongsOwed=0;#latePongs=0;#timer;static covers(name){
 return[..._StandIn.#active].some(standIn=>standIn.#library?.name===name)}constructor(handshake,deliver){this.#opening=handshake;this.#deliver=deliver;this.#identify()}stop(){
 _StandIn.#active.delete(this);clearTimeout(this.#timer);for(const type of[...WAKE_EVENTS,"resume"])globalThis.removeEventListener?.(type,this.#checkPing,true);this.#library=
