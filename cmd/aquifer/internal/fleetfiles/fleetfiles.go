@@ -101,6 +101,9 @@ func (f *Fleet) checkValkey() error {
 // Replicates reports whether the nodes copy their jobs to Valkey.
 func (f *Fleet) Replicates() bool { return get(f.Nodes[0].env, "AQUIFER_REPLICATION") == "valkey" }
 
+// identityLines matches the settings that an operator may have added, and that a new node must not copy from its peer.
+var identityLines = regexp.MustCompile(`(?m)^(export +)?AQUIFER_CLUSTER_(SELF_ID|GOSSIP_ADVERTISE)=.*\n?`)
+
 // configure sets a node's environment file. That of a new node starts as a copy of a peer's, with the operator's settings.
 func (f *Fleet) configure(n *Node) {
 	before := n.env
@@ -108,7 +111,7 @@ func (f *Fleet) configure(n *Node) {
 		n.env = deploy.NodeEnv
 		if peer := slices.Concat(f.nodesOf(n.Region), f.Nodes); !f.isNew {
 			model := peer[slices.IndexFunc(peer, func(p *Node) bool { return !p.Added })]
-			n.env = model.env
+			n.env = identityLines.ReplaceAllString(model.env, "")
 			n.scheme = model.scheme
 		}
 		var seeds []string
@@ -266,7 +269,7 @@ func (f *Fleet) writeFile(name, text string, publish func(from, to string) error
 	if err != nil {
 		return err
 	}
-	defer os.Remove(temp.Name()) //nolint:errcheck // a rename has removed it
+	defer os.Remove(temp.Name())
 	_, err = temp.WriteString(text)
 	if err := errors.Join(err, temp.Sync(), temp.Close()); err != nil {
 		return err

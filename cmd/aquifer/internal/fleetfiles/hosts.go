@@ -87,14 +87,14 @@ func parseHost(text string) (*Node, error) {
 	if host = strings.ToLower(host); host == "localhost" {
 		host = "127.0.0.1"
 	}
-	ip, notIP := netip.ParseAddr(host)
+	ip, _ := netip.ParseAddr(host) // zero for a name
 	isName := strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789-_.") == "" && strings.Trim(host, "0123456789.") != ""
 	switch {
-	case err != nil || notIP != nil && !isName || !cluster.Callable(host) || ip.Zone() != "":
+	case err != nil || !ip.IsValid() && !isName || !cluster.Callable(host) || ip.Zone() != "":
 		return nil, fmt.Errorf("a host must be an IP address or a DNS name, with an optional :PORT, got %q", display.Value(text))
 	case port < minPort || port > 65535:
 		return nil, fmt.Errorf("a port must be %d to 65535, because gossip uses the port %d below it, got %d", minPort, gossipOffset, port)
-	case notIP != nil:
+	case !ip.IsValid():
 	case !ip.IsLoopback() && !ip.IsPrivate() && !netip.MustParsePrefix("100.64.0.0/10").Contains(ip): // as in many VPNs
 		return nil, fmt.Errorf("a host must be in a private network or a VPN, because the nodes use plain HTTP, got %q", text)
 	default:
