@@ -36,7 +36,7 @@ type jobFlags struct {
 	Method            nonEmpty       `help:"HTTP method (default: POST with a body, else GET)." placeholder:"METHOD"`
 	User              nonEmpty       `help:"Tenant that the job belongs to (default: the user of a user token, else cli)." placeholder:"NAME"`
 	Key               nonEmpty       `help:"Idempotency key: the node accepts one job for each user and key (default: random)." placeholder:"TEXT"`
-	Webhook           nonEmpty       `help:"URL that receives the result, unless a stream delivered it; a job that finishes before the stream opens may still send it (default: none)." placeholder:"URL"`
+	Webhook           nonEmpty       `help:"URL that receives the result, unless a stream delivered it; a job that finishes before the stream opens may still send it. session:NAME names a WebSocket session instead (default: none)." placeholder:"URL"`
 	WebhookHeader     []string       `sep:"none" help:"Header of the webhook, such as its receiver's Authorization. May be repeated." placeholder:"'NAME: VALUE'"`
 	Header            []string       `sep:"none" help:"Header of the request, such as 'Accept: text/plain'. May be repeated." placeholder:"'NAME: VALUE'"`
 	Body              string         `xor:"body" help:"Body of the request." placeholder:"TEXT"`

@@ -9,3 +9,5 @@ routes:
     login_field: id
     session_path: /ws
     session_backend: none
+upstreams:
+  127.0.0.1:3001: {rps: 10, max_concurrent: 10, timeout: 10m}   # the tool

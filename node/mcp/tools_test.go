@@ -214,7 +214,7 @@ func TestJobIsShownWithoutSecrets(t *testing.T) {
 func TestEveryArgumentIsDescribed(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
 		list, err := connect(t, f, startNode(f, "a")).ListTools(t.Context(), nil)
-		if err != nil || len(list.Tools) != 7 {
+		if err != nil || len(list.Tools) != 8 {
 			t.Fatalf("got %v, %v", list, err)
 		}
 		for _, tool := range list.Tools {
