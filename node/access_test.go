@@ -131,6 +131,7 @@ var endpoints = []struct {
 		"POST /internal/headers/jobs/{id}/redrive", "POST /internal/headers/jobs/{id}/webhook/redrive",
 		"POST /internal/headers/proxy", "POST /internal/jobs/batch", "POST /internal/jobs/delayed", "POST /internal/jobs/delete",
 		"POST /internal/regions/check", "POST /internal/regions/key", "POST /internal/regions/key-filter",
+		"POST /internal/regions/leases", "POST /internal/regions/totals",
 		"POST /internal/regions/nodes/{node}/{path...}", "POST /internal/regions/order",
 		"POST /internal/regions/order/changes", "POST /internal/regions/pauses", "POST /internal/regions/status",
 		"POST /internal/regions/takeover", "POST /internal/regions/user-loads", "POST /internal/revocations",

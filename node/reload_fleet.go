@@ -141,5 +141,7 @@ func (c *Config) fileSum() [sha256.Size]byte {
 		return parts
 	})
 	text, _ := json.Marshal(routes) // cannot fail for valid routes; fmt would print their pointers
-	return sha256.Sum256(fmt.Append(text, c.Targets, c.Webhooks))
+	limits := c.Targets
+	limits.Backends = nil // the routes have them
+	return sha256.Sum256(fmt.Append(text, limits, c.Webhooks))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -13,6 +14,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/knownhosts"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/lending"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
@@ -83,6 +86,7 @@ func (w *limitWiring) connect(ctx context.Context) error {
 	}
 	if w.peers.cluster != nil || w.peers.regions != nil {
 		w.addUserLoads()
+		w.addTotals()
 	}
 	return w.addKnownHosts(ctx)
 }
@@ -183,6 +187,51 @@ func (w *limitWiring) addKnownHosts(ctx context.Context) error {
 		},
 	})
 	return nil
+}
+
+// addTotals divides the limits that are totals among the members and the regions, and lends the idle shares.
+func (w *limitWiring) addTotals() {
+	d := &targets.Divider{Service: w.jobs.targets, SelfID: w.cfg.memberID(), Members: w.peers.otherMembers()}
+	c := lending.Config{SelfID: d.SelfID, Limits: w.jobs.targets, Peers: noLenders{}, Owned: w.ownedLimits, Logger: w.deps.Logger}
+	if cluster := w.peers.cluster; cluster != nil {
+		d.Probed = cluster.Probed
+		c.Peers = membership.Lenders{Cluster: cluster}
+	}
+	if moves := w.peers.regionMoves; w.peers.regions != nil {
+		d.Region = w.cfg.Regions.Self
+		d.Regions = w.peers.otherRegions()
+		d.Retired = func(region string) bool { return moves.Retired(region) || moves.TakenOver(region) }
+		d.Drained = w.peers.inDrainedRegion
+		d.LookupIP = w.deps.LookupIP
+		c.Region, c.Regions, c.Abroad = d.Region, d.Regions, d.Abroad
+	}
+	d.Update()
+	leases := lending.New(c)
+	f := feature{Name: "leases", Run: leases.Run}
+	if w.peers.cluster != nil {
+		f.Routes = peerRoute(lending.Path, leases)
+	}
+	if w.peers.regions != nil {
+		f.Routes = slices.Concat(f.Routes, peerRoute(lending.RegionPath, leases), peerRoute(targets.RegionPath, d))
+	}
+	w.register(f)
+	w.register(feature{Name: "totals", Run: d.Run, Diagnose: d.Diagnose})
+}
+
+// noLenders is the lending.Peers of a node without a cluster.
+type noLenders struct{ exchange.None }
+
+func (noLenders) Vanished() []string { return nil }
+
+// ownedLimits returns the limits of the routes that this node owns.
+func (w *limitWiring) ownedLimits() (keys []lending.Key) {
+	if w.peers.cluster == nil {
+		return nil
+	}
+	for _, target := range w.peers.cluster.OwnedTargets() {
+		keys = append(keys, targets.KeysOf(job.Lane{Target: target}.Host())...)
+	}
+	return keys
 }
 
 // addUserLoads makes the limits of users cover the calls that run on other members and in other regions.

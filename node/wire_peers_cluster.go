@@ -20,7 +20,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/rebalance"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/routeowner"
-	"github.com/aquifer-fleet/aquifer/node/internal/queue/lending"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/answers"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -107,7 +106,6 @@ func (w *peerWiring) addCluster(ctx context.Context) error {
 	w.keys.Index, _ = w.storage.local.(keylookup.Index)
 	w.addMembership()
 	w.reloads.addDriftMonitor(w.cluster)
-	w.addLeases()
 	w.addDuplicateCheck()
 	return w.addHandoff()
 }
@@ -143,13 +141,6 @@ func (w *peerWiring) addMembership() {
 		Drain: func(ctx context.Context) func() { w.cluster.AnnounceDraining(ctx); return nil },
 		Close: w.cluster.Close,
 	})
-}
-
-func (w *peerWiring) addLeases() {
-	leases := lending.New(lending.Config{
-		SelfID: w.cfg.Cluster.SelfID, Limits: w.jobs.targets, Peers: membership.Lenders{Cluster: w.cluster}, Owned: w.ownedLimits, Logger: w.deps.Logger,
-	})
-	w.register(feature{Name: "leases", Routes: peerRoute(lending.Path, leases), Run: leases.Run})
 }
 
 // addClusterSize registers the feature that stores the cluster's size for a restart without a member list. It returns the stored size, or 0.
@@ -241,12 +232,4 @@ func (w *peerWiring) plainBasis(route *routing.Route) congestion.Basis {
 	default:
 		return w.jobs.queue.PlainBasis(target)
 	}
-}
-
-// ownedLimits returns the limits of the routes that this node owns.
-func (w *peerWiring) ownedLimits() (keys []lending.Key) {
-	for _, target := range w.cluster.OwnedTargets() {
-		keys = append(keys, lending.Key{Host: job.Lane{Target: target}.Host()})
-	}
-	return keys
 }

@@ -174,7 +174,8 @@ type CostBudget struct {
 
 // Shared holds a target's cluster-wide limits from the configuration file.
 type Shared struct {
-	Nodes         int     `json:"nodes"` // nodes that share the limits equally; 0 if not known yet
+	Nodes         int     `json:"nodes"`             // nodes that share the limits equally; 0 if not known yet
+	Regions       int     `json:"regions,omitempty"` // regions with an equal part, if there are several
 	RPS           float64 `json:"rps"`
 	MaxConcurrent int     `json:"max_concurrent"`
 }

@@ -100,8 +100,7 @@ func (p *pool) capacity(share targets.PoolShare, now time.Time) targets.PoolCapa
 	}
 	// A member that is down may be the only one for a call. The queue finds that out when it reserves a member.
 	c.allDown = c.allDown || total.Listed
-	own, usable, usual := share, p.inFlight, 0
-	own.Slots = max(own.Slots, 1)
+	own, usable, usual := share.WithLent(), p.inFlight, 0
 	for _, m := range p.members {
 		usable += m.room(&c, true)
 		total.Automatic = total.Automatic || m.adaptive(share)

@@ -54,7 +54,8 @@ func (m *member) maxConcurrent(share targets.PoolShare) int {
 // ownSlots is maxConcurrent without the adaptive limit. Shares are rounded down, but a node that holds a share has at least one slot.
 func (m *member) ownSlots(share targets.PoolShare) int {
 	if total := m.slots.total(); total > 0 {
-		return max(total*min(share.Slots, share.Nodes)/share.Nodes, min(share.Slots, 1))
+		held, shares := share.Of(m.backend.URL)
+		return max(total*min(held, shares)/shares, min(held, 1))
 	}
 	return unlimited
 }

@@ -34,7 +34,8 @@ func (l *lease) chargeLimits(c *conditions) {
 	} else {
 		l.sendAt = l.sendAt.Add(l.member.limitWait(nil, c.now))
 	}
-	l.charged.factor = max(float64(c.share.Nodes)/float64(max(c.share.Slots, 1)), 1)
+	held, shares := c.share.WithLent().Of(l.member.backend.URL)
+	l.charged.factor = max(float64(shares)/float64(held), 1)
 	l.member.limits.Charge(ratelimit.Requests, l.charged.factor, c.now)
 	l.member.limits.Charge(ratelimit.Tokens, l.charged.factor*l.charged.tokens, c.now)
 }

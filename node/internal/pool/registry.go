@@ -108,23 +108,30 @@ func (r *Registry) Capacity(id string, share targets.PoolShare) (_ targets.PoolC
 	return targets.PoolCapacity{}, false
 }
 
-// SharesInUse implements targets.Pools.
-func (r *Registry) SharesInUse(id string, nodes int) (most int) {
+// ExcessShares implements targets.Pools.
+func (r *Registry) ExcessShares(id string, share targets.PoolShare, public bool) (most int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if e := r.pools[id]; e != nil {
 		for _, m := range e.members {
-			most = max(most, m.slots.sharesInUse(nodes))
+			if held, shares := share.Of(m.backend.URL); share.Public[m.backend.URL] == public {
+				most = max(most, m.slots.sharesInUse(shares)-held)
+			}
 		}
 	}
 	return most
 }
 
-// Empty implements targets.Pools.
-func (r *Registry) Empty() bool {
+// AnyBut implements targets.Pools.
+func (r *Registry) AnyBut(listed map[string][]targets.Backend) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.pools) == 0
+	for id := range r.pools {
+		if listed[id] == nil {
+			return true
+		}
+	}
+	return false
 }
 
 // update calls edit under the lock, with an empty pool if id is unknown. It then gives the free slots to the

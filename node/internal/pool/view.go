@@ -129,8 +129,7 @@ func (m *member) view(share targets.PoolShare, now time.Time) apiwire.PoolMember
 
 // shownLimit returns the node's current limit on the member's requests in flight, or 0 if it has none.
 func (m *member) shownLimit(share targets.PoolShare) int {
-	share.Slots = max(share.Slots, 1) // a node gets a lent share back when it has work
-	if n := m.maxConcurrent(share); n != unlimited {
+	if n := m.maxConcurrent(share.WithLent()); n != unlimited {
 		return n
 	}
 	return 0

@@ -12,6 +12,7 @@ type Demand struct {
 	Waiting  bool      // a job waits for the rate, the concurrency limit or the cost budget
 	InFlight int       // concurrency slots in use
 	Excess   int       // slots in use beyond the configured limit, which has been lowered
+	Started  uint64    // requests since the queue last had no record of the host
 	LastUsed time.Time // when a request last started or ended; zero if none has
 }
 
@@ -24,6 +25,7 @@ func (q *Queue) Demand(host string) Demand {
 		b := t.pace.Budget()
 		d.Waiting = d.Waiting || t.waitsForLimits()
 		d.InFlight, d.Excess = max(d.InFlight, b.InFlight()), max(d.Excess, b.Excess())
+		d.Started = max(d.Started, b.Started())
 		if b.LastUsed().After(d.LastUsed) {
 			d.LastUsed = b.LastUsed()
 		}

@@ -53,6 +53,7 @@ func (f *File) setLimits(d document) {
 	receiver := func(host block) targets.Target {
 		t := limits(host, d.Webhooks)
 		t.Metering = pace.Metering{}
+		t.Written.Cost = false
 		if d.Webhooks.HoldWhileDown == nil { // the time in which a backend starts is no limit for a receiver
 			t.HoldWhileDown = 0
 		}
@@ -81,12 +82,19 @@ func (f *File) setLimits(d document) {
 // applyTo returns t with the values that b sets.
 func (b block) applyTo(t targets.Target) targets.Target {
 	assign(&t.RPS, b.RPS)
+	t.Written.RPS = t.Written.RPS || b.RPS != nil
 	if c := b.MaxConcurrent; c != nil {
 		t.MaxConcurrent, t.Adaptive = c.limit, c.auto
+		t.Written.MaxConcurrent = *c != concurrency{routeMaxConcurrent, true} // a plain auto is no number
 	}
 	assign(&t.SlowStart, b.SlowStart)
-	assign(&t.Shared, b.Shared)
+	if s := b.Shared; s != nil {
+		t.Shared = *s == sharedTrue
+		t.PerNode = *s == sharedFalse
+		t.Regional = *s == sharedRegion
+	}
 	assign(&t.Metering.CostPerMinute, b.CostPerMinute)
+	t.Written.Cost = t.Metering.CostPerMinute > 0
 	assign(&t.Metering.LearnLimits, b.LearnLimits)
 	if b.Require2xx != nil {
 		t.Require2xx = *b.Require2xx

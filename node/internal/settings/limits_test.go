@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
 )
 
 func TestTargets(t *testing.T) {
@@ -35,6 +36,7 @@ webhooks: {max_concurrent: 8}
 		"0x7f000001:8080":  {RPS: 8, MaxConcurrent: 1, Timeout: 7 * time.Second},
 		"elsewhere.test:1": {RPS: 3, MaxConcurrent: 1, Timeout: 7 * time.Second},
 	} {
+		want.Written = targets.Written{RPS: true, MaxConcurrent: want.MaxConcurrent > 1}
 		if got := c.Targets.For(host); got != want {
 			t.Errorf("target %s: got %+v, want %+v", host, got, want)
 		}
@@ -43,6 +45,7 @@ webhooks: {max_concurrent: 8}
 		"api.example":   {RPS: 50, MaxConcurrent: 8, Timeout: 300 * time.Second},
 		"hooks.example": {RPS: 3, MaxConcurrent: 8, Timeout: 7 * time.Second},
 	} {
+		want.Written = targets.Written{RPS: true, MaxConcurrent: true}
 		if got := c.Webhooks.For(host); got != want {
 			t.Errorf("receiver %s: got %+v, want %+v", host, got, want)
 		}
@@ -69,6 +72,13 @@ upstreams:
 	c = mustConfig(t, "CONFIG_PATH="+writeFile(t, "webhooks: {shared: true}"))
 	if c.Targets.For("a.example").Shared || !c.Webhooks.For("a.example").Shared {
 		t.Errorf("got %+v and %+v", c.Targets, c.Webhooks)
+	}
+}
+
+func TestPlainAutoIsNoWrittenNumber(t *testing.T) {
+	c := mustConfig(t, "CONFIG_PATH="+writeFile(t, "upstreams: {a.example: {max_concurrent: auto}, b.example: {max_concurrent: auto up to 9}}"))
+	if a, b := c.Targets.For("a.example").Written, c.Targets.For("b.example").Written; a != (targets.Written{}) || !b.MaxConcurrent {
+		t.Errorf("got %+v and %+v", a, b)
 	}
 }
 
@@ -128,7 +138,7 @@ upstreams:
 		}
 	}
 	var printed strings.Builder
-	const line = `shared: false, cost: llm_tokens, cost_per_minute: 90000, weights: {"42": 0.5, "a": 2}, learn_limits: true}`
+	const line = `share_by: dispatch, cost: llm_tokens, cost_per_minute: 90000, weights: {"42": 0.5, "a": 2}, learn_limits: true}`
 	if err := c.Print(&printed); err != nil || !strings.Contains(printed.String(), line) {
 		t.Errorf("got %v and no %s in\n%s", err, line, printed.String())
 	}

@@ -74,8 +74,8 @@ func formatTarget(t targets.Target) string {
 	if t.RPS < maxRPS {
 		rps = formatFloat(t.RPS)
 	}
-	text := fmt.Sprintf("{rps: %s, max_concurrent: %s, timeout: %.0f, slow_start: %t, share_by: %s, shared: %t",
-		rps, concurrency{t.MaxConcurrent, t.Adaptive}, t.Timeout.Seconds(), t.SlowStart, by, t.Shared)
+	text := fmt.Sprintf("{rps: %s, max_concurrent: %s, timeout: %.0f, slow_start: %t, share_by: %s",
+		rps, concurrency{t.MaxConcurrent, t.Adaptive}, t.Timeout.Seconds(), t.SlowStart, by)
 	optional := func(set bool, key, value string) {
 		if set {
 			text += ", " + key + ": " + value
@@ -85,6 +85,8 @@ func formatTarget(t targets.Target) string {
 	for user, weight := range sorted(t.Metering.Weights.Map()) {
 		weights = append(weights, strconv.Quote(user)+": "+formatFloat(weight))
 	}
+	optional(t.Shared || t.PerNode, "shared", strconv.FormatBool(t.Shared))
+	optional(t.Regional, "shared", string(sharedRegion))
 	optional(t.Metering.LLMTokens, "cost", costLLMTokens)
 	optional(t.Metering.CostPerMinute > 0, "cost_per_minute", formatFloat(t.Metering.CostPerMinute))
 	optional(len(weights) > 0, "weights", "{"+strings.Join(weights, ", ")+"}")

@@ -81,8 +81,8 @@ func TestPrintRoundTrip(t *testing.T) {
 		t.Errorf("got  %+v\nwant %+v", again, c)
 	}
 	for _, line := range []string{
-		"#   defaults: {rps: 0.5, max_concurrent: 1, timeout: 120, slow_start: false, share_by: dispatch, shared: false}\n#   api.example: {rps: 1000, max_concurrent: 1, timeout: 0, slow_start: false, share_by: dispatch, shared: false}\n",
-		"#   defaults: {rps: 0.5, max_concurrent: 9, timeout: 120, slow_start: false, share_by: dispatch, shared: false}\n#   api.example: {rps: 1000, max_concurrent: 9, timeout: 0, slow_start: false, share_by: dispatch, shared: false}\n",
+		"#   defaults: {rps: 0.5, max_concurrent: 1, timeout: 120, slow_start: false, share_by: dispatch}\n#   api.example: {rps: 1000, max_concurrent: 1, timeout: 0, slow_start: false, share_by: dispatch}\n",
+		"#   defaults: {rps: 0.5, max_concurrent: 9, timeout: 120, slow_start: false, share_by: dispatch}\n#   api.example: {rps: 1000, max_concurrent: 9, timeout: 0, slow_start: false, share_by: dispatch}\n",
 	} {
 		if !strings.Contains(out.String(), line) {
 			t.Errorf("%s\nlacks %s", &out, line)
@@ -100,7 +100,7 @@ func TestPrintShowsWholeTargets(t *testing.T) {
 	}
 	for _, want := range []string{
 		"#   api.example: {rps: 7, max_concurrent: 1, timeout: 120, slow_start: true, share_by: use, shared: true}\n",
-		"#   defaults: {rps: 2, max_concurrent: 1, timeout: 120, slow_start: false, share_by: dispatch, shared: false}\n",
+		"#   defaults: {rps: 2, max_concurrent: 1, timeout: 120, slow_start: false, share_by: dispatch}\n",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in\n%s", want, &out)

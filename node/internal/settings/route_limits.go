@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -37,6 +38,7 @@ func (f *File) setRouteLimits(d document, r *Report) {
 		}
 		if route.Backends != nil {
 			e.block.MaxConcurrent = nil // it limits each backend, and not their pool
+			f.listBackends(route)
 		}
 		for _, other := range append(slices.Clone(byHost[host]), upstreams[host]) { // a route may differ from a wildcard
 			e.checkConflicts(other, host, r)
@@ -63,6 +65,23 @@ func (f *File) setRouteLimits(d document, r *Report) {
 				r.Warnf(named.path(), "the name is read as a host, so these limits do not apply to the route to %s; move them to %s", host, e.path())
 			}
 		}
+	}
+}
+
+// listBackends adds the backends of a route to Targets, where their addresses decide which limits are totals.
+func (f *File) listBackends(route *routing.Route) {
+	for _, b := range route.Backends {
+		if b.Regions != nil {
+			continue
+		}
+		listed := targets.Backend{URL: b.URL}
+		if b.MaxConcurrent > 0 || b.RPM > 0 || b.TPM > 0 {
+			listed.Limits = fmt.Sprint(b.MaxConcurrent, b.RPM, b.TPM)
+		}
+		if f.Targets.Backends == nil {
+			f.Targets.Backends = make(map[string][]targets.Backend)
+		}
+		f.Targets.Backends[route.Pool] = append(f.Targets.Backends[route.Pool], listed)
 	}
 }
 

@@ -65,6 +65,8 @@ func TestRouteLearnsAndRampsUnlessTheFileSaysOtherwise(t *testing.T) {
 		`upstreams: {"*.example": {rps: 5}}`: {RPS: 5, MaxConcurrent: 1, Metering: pace.Metering{LearnLimits: true}},
 	} {
 		got := configOfFile(t, "routes: {r: {url: 'https://api.example/v1'}}\n"+file).Targets.For("api.example")
+		want.Written.RPS = want.RPS == 5
+		want.Written.MaxConcurrent = want.MaxConcurrent == 7
 		if got.Timeout = 0; got != want {
 			t.Errorf("%s: got %+v, want %+v", file, got, want)
 		}

@@ -2,6 +2,8 @@ package settings
 
 import (
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v4"
@@ -14,7 +16,7 @@ type block struct {
 	Timeout       *int               `yaml:"timeout"`
 	SlowStart     *bool              `yaml:"slow_start"`
 	ShareBy       *string            `yaml:"share_by"`
-	Shared        *bool              `yaml:"shared"`
+	Shared        *sharing           `yaml:"shared"`
 	HintScope     *string            `yaml:"hint_scope"`
 	Cost          *string            `yaml:"cost"`
 	CostPerMinute *float64           `yaml:"cost_per_minute"`
@@ -30,6 +32,23 @@ type block struct {
 	// These are nil after expandPerMinute.
 	RPM *float64 `yaml:"rpm"`
 	TPM *float64 `yaml:"tpm"`
+}
+
+// sharing is a value of shared.
+type sharing string
+
+const sharedTrue, sharedFalse, sharedRegion sharing = "true", "false", "region"
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (s *sharing) UnmarshalYAML(n *yaml.Node) error {
+	if strings.EqualFold(strings.TrimSpace(n.Value), string(sharedRegion)) {
+		*s = sharedRegion
+		return nil
+	}
+	var shared bool
+	err := n.Load(&shared)
+	*s = sharing(strconv.FormatBool(shared))
+	return err
 }
 
 // key describes a field of block or routeBlock.
@@ -48,7 +67,7 @@ var (
 		{"timeout", timeoutRule, "s", normalizeWhole},
 		{"slow_start", boolRule, "", normalizeBool},
 		{"share_by", shareByRule, "", normalizeWord},
-		{"shared", boolRule, "", normalizeBool},
+		{"shared", sharedRule, "", normalizeBool},
 		{"cost", costRule, "", nil},
 		{"cost_per_minute", costPerMinuteRule, "", normalizeFloat},
 		{"weights", "a block with a number for each user", "", nil},
@@ -110,6 +129,7 @@ const (
 	rpmRule       = "a number from 0.06 to 60000000000"
 	timeoutRule   = "whole seconds from 0 to 86400"
 	boolRule      = "true or false"
+	sharedRule    = "true, false or region"
 	shareByRule   = shareByDispatch + " or " + shareByUse
 	hintScopeRule = hintScopeTarget + " or " + hintScopeTenant
 	costRule      = costOfJob + " or " + costLLMTokens

@@ -77,6 +77,9 @@ func (b *Budget) Excess() int { return max(b.inFlight-b.keptSlots(), 0) }
 // LastUsed returns when a dispatch last started or ended, or the zero time if none has.
 func (b *Budget) LastUsed() time.Time { return b.lastUsed }
 
+// Started returns the number of dispatches so far.
+func (b *Budget) Started() uint64 { return b.started }
+
 // Advance drains the rate limit and the cost budget up to now. After Advance, a Configure with other rates has no effect on the
 // time before now.
 func (t *Target[T]) Advance(now time.Time) {

@@ -1,11 +1,15 @@
 package pace
 
-import "math"
+import (
+	"cmp"
+	"math"
+)
 
 // Parts is the number of equal shares into which each limit is divided when several nodes send to the same target. This node
 // gets one share. 0 means 1, the whole limit.
 type Parts struct {
 	RPS, MaxConcurrent, Cost int
+	Slots                    int // unless 0, this node's share of MaxConcurrent, which may include a slot of the remainder
 	Loan                     Loan
 }
 
@@ -18,7 +22,8 @@ func (s Settings) Own() Settings {
 		s.RPS = max(s.Parts.Loan.share(s.RPS, n), math.SmallestNonzeroFloat64)
 	}
 	if n := s.Parts.MaxConcurrent; n > 1 {
-		s.MaxConcurrent = min(max(s.MaxConcurrent/n, 1)+max(s.Parts.Loan.Slots, 0), max(s.MaxConcurrent, 1))
+		own := cmp.Or(s.Parts.Slots, max(s.MaxConcurrent/n, 1))
+		s.MaxConcurrent = min(own+max(s.Parts.Loan.Slots, 0), max(s.MaxConcurrent, 1))
 	}
 	if n := s.Parts.Cost; n > 1 {
 		s.Metering.CostPerMinute = s.Parts.Loan.share(s.Metering.CostPerMinute, n)

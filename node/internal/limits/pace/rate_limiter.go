@@ -24,6 +24,7 @@ type Budget struct {
 	starts       ratemath.Bucket
 	sends        ratemath.Bucket // counts the requests that were actually sent
 	inFlight     int
+	started      uint64    // dispatches so far
 	lastUsed     time.Time // when a dispatch last started or ended; zero if none has
 
 	reportsQuota bool // the target has stated a rate limit for some API key
@@ -132,6 +133,7 @@ func (b *Budget) begin(now time.Time) {
 	}
 	b.touch(now)
 	b.inFlight++
+	b.started++
 }
 
 // Done records the end of a dispatch and updates the learned limits from its response. The zero Signal leaves them unchanged.

@@ -34,6 +34,8 @@ type Report struct {
 	Orphans bool `json:"orphans,omitempty"`
 	// SpreadsAnswers is always set. Without it, v0.12.0 sends every chat to its route's owner.
 	SpreadsAnswers bool `json:"spreads_answers,omitempty"`
+	// DividesTotals is always set. v0.12.0 lacks it, and applies a limit without shared: true to each node.
+	DividesTotals bool `json:"divides_totals,omitempty"`
 	// Unreachable marks the report that stands in for that of a peer whose probe has failed.
 	Unreachable bool `json:"-"`
 	// Claims holds the start of each claim by target, in Unix ms. All nodes compare the same numbers, so clocks need not agree.
@@ -129,6 +131,7 @@ func (t *Table) release(target string) {
 func (t *Table) Report() *Report {
 	r := &Report{Unavailable: t.unavailable(), Learning: t.learning(), Claims: make(map[string]int64)}
 	r.SpreadsAnswers = true
+	r.DividesTotals = true
 	r.Orphans = t.cfg.HasOrphans != nil && t.cfg.HasOrphans()
 	if t.cfg.Loads != nil {
 		r.Loads = t.cfg.Loads()
@@ -215,6 +218,14 @@ func (t *Table) StateOf(id string) cluster.State {
 		return cluster.Draining
 	}
 	return cluster.Active
+}
+
+// Probed returns whether the latest probe of a peer has failed, or has found v0.12.0.
+func (t *Table) Probed(id string) (unreachable, older bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.peers[id]
+	return r != nil && r.Unreachable, r != nil && !r.Unreachable && !r.DividesTotals
 }
 
 // Loads returns the latest Report.Loads of a peer, or nil. The caller must not modify it.

@@ -104,20 +104,29 @@ func (l *Leases) dueRequests(now time.Time) map[string]request {
 // lenders returns the IDs of the nodes to ask. The owner of a route also asks the crashed members that still have a share.
 func (l *Leases) lenders() []string {
 	ids := l.cfg.Peers.PeerIDs()
-	if len(l.owned) == 0 {
-		return ids
+	counted := 0
+	for _, key := range l.owned {
+		counted = max(counted, l.cfg.Limits.Terms(key).Nodes-1-len(ids))
 	}
-	vanished := l.cfg.Peers.Vanished()
-	counted := l.cfg.Limits.Terms(l.owned[0]).Nodes - 1 - len(ids)
-	counted = min(max(counted, 0), len(vanished))
-	return append(ids, vanished[len(vanished)-counted:]...)
+	if counted > 0 {
+		vanished := l.cfg.Peers.Vanished()
+		ids = append(ids, vanished[max(len(vanished)-counted, 0):]...)
+	}
+	return append(ids, l.foreignLenders()...)
 }
 
 // claims returns the claims for the leases that this node holds from a peer, and the claims for new leases.
 func (l *Leases) claims(id string, now time.Time) (renewals, fresh []claim) {
 	for key, a := range l.accounts {
-		c := claim{Key: key, Terms: a.terms, Want: a.terms != Terms{} && now.Before(a.wantUntil)}
-		c.WantLastSlot = c.Want && (slices.Contains(l.owned, key) || l.cfg.Limits.Demand(key).InFlight >= a.terms.slots())
+		c := claim{Key: key, Terms: a.terms}
+		if isForeign(id) {
+			c.Want = a.terms.Regions > 1 && now.Before(a.needUntil)
+		} else {
+			c.Want = a.terms.Nodes > 1 && now.Before(a.wantUntil)
+			c.Owner = slices.Contains(l.owned, key)
+			c.Standby = c.Owner && !now.Before(a.needUntil)
+		}
+		c.WantLastSlot = c.Want && (c.Owner || a.demand.InFlight >= a.terms.slots()-a.applied.Lent.Slots)
 		if lease := a.borrowed[id]; lease != nil {
 			c.Holding = Amount{lease.granted.Shares, lease.slots}
 			renewals = append(renewals, c)
@@ -138,7 +147,7 @@ func (l *Leases) ask(ctx context.Context, id string, req request) {
 	defer l.mu.Unlock()
 	l.peers[id].pending = false
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		grants = l.abandonedShares(req.Claims)
+		grants = abandonedShares(req.Claims)
 	}
 	for i, grant := range grants {
 		c := req.Claims[i]
@@ -156,10 +165,10 @@ func (l *Leases) ask(ctx context.Context, id string, req request) {
 }
 
 // abandonedShares returns the grants from a peer without a process. Only a route's owner gets one, so that no share is taken twice.
-func (l *Leases) abandonedShares(claims []claim) []Amount {
+func abandonedShares(claims []claim) []Amount {
 	grants := make([]Amount, len(claims))
 	for i, c := range claims {
-		if slices.Contains(l.owned, c.Key) {
+		if c.Owner && !c.Terms.Local.Lenient { // a lenient limit is soon divided without the peer
 			grants[i] = Amount{Shares: Lendable, Slots: c.Terms.slots()}
 		}
 	}
@@ -170,18 +179,16 @@ func (l *Leases) abandonedShares(claims []claim) []Amount {
 func (l *Leases) exchange(ctx context.Context, id string, req request) ([]Amount, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	body, err := json.Marshal(req)
+	body, err := l.post(ctx, id, req)
 	if err != nil {
-		return nil, err
-	}
-	if body, err = l.cfg.Peers.Post(ctx, id, Path, body); err != nil {
 		return nil, err
 	}
 	var resp response
 	if err := json.Unmarshal(body, &resp); err != nil {
 		return nil, err
 	}
-	if len(resp.Grants) != len(req.Claims) || slices.ContainsFunc(resp.Grants, Amount.invalid) {
+	invalid := func(a Amount) bool { return a.invalid(isForeign(id)) }
+	if len(resp.Grants) != len(req.Claims) || slices.ContainsFunc(resp.Grants, invalid) {
 		return nil, fmt.Errorf("the response must have %d valid grants, got %.200s", len(req.Claims), body)
 	}
 	return resp.Grants, nil

@@ -1,12 +1,32 @@
 package lending
 
-import "time"
+import (
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/queue"
+)
 
 const (
 	// Lendable is the part of its share that an idle node lends. The remainder lets a new job start without waiting.
 	Lendable = 0.95
-	// idleAfter is how long a node must have sent nothing to a host before the node lends its share.
+	// lendableToOwner replaces Lendable for the owner of a route, which sends all of its calls.
+	lendableToOwner = 0.999
+	// idleAfter is how long a node must have sent nothing to a host before the node lends all of that.
 	idleAfter = time.Second
+	// useTicks is the number of ticks over which a node measures its rate, and headroom the multiple of it that it keeps.
+	useTicks = 8
+	headroom = 1.5
+)
+
+// need ranks the borrowers of a limit. Only those of the highest rank get a grant.
+type need int
+
+const (
+	noNeed      need = iota
+	standbyNeed      // the owner of a route, whose own share is enough at present
+	foreignNeed      // a node of another region
+	localNeed
 )
 
 // lent is a lease that this node has granted.
@@ -14,56 +34,132 @@ type lent struct {
 	amount   Amount // the most that the borrower may be using
 	until    time.Time
 	sequence int64
-	wanted   bool // the borrower asked for more in its last request
+	need     need // in the borrower's last request
+}
+
+// lendable returns the largest part of its rate that a node lends.
+func (t Terms) lendable() float64 {
+	if t.Local.Lenient {
+		return lendableToOwner
+	}
+	return Lendable
+}
+
+// need returns the rank of one of the request's claims.
+func (r *request) need(c claim) need {
+	switch {
+	case !c.Want:
+		return noNeed
+	case r.Region != "":
+		return foreignNeed
+	case c.Standby:
+		return standbyNeed
+	}
+	return localNeed
 }
 
 // lend records what a borrower holds of one limit and returns the new grant. The caller holds l.mu.
 func (l *Leases) lend(req *request, c claim, now time.Time) Amount {
 	a := l.account(c.Key)
-	if req.Sequence <= a.lent[req.From].sequence { // a delayed request understates what the borrower holds
+	id := nodeID(req.Region, req.From)
+	if req.Sequence <= a.lent[id].sequence { // a delayed request understates what the borrower holds
 		return Amount{}
 	}
+	lease := lent{until: now.Add(lenderTerm), sequence: req.Sequence, need: req.need(c)}
+	terms := l.cfg.Limits.Terms(c.Key)
+	c.Terms.Local = terms.Local
+	if c.Terms != terms || terms == (Terms{}) {
+		lease.need = noNeed
+	}
 	var grant Amount
-	if c.Want && !l.holding && c.Terms != (Terms{}) && c.Terms == l.cfg.Limits.Terms(c.Key) && l.idle(c.Key, now) {
-		grant = a.offer(req.From, c)
+	if lease.need != noNeed && !l.holding {
+		grant = a.offer(id, lease.need, l.spareFor(c, lease.need, now))
 	}
 	// The borrower keeps using what it holds if the response is lost.
-	lease := lent{
-		amount: Amount{max(grant.Shares, c.Holding.Shares), max(grant.Slots, c.Holding.Slots)},
-		until:  now.Add(lenderTerm), sequence: req.Sequence, wanted: c.Want,
-	}
-	a.lent[req.From] = lease
+	lease.amount = Amount{max(grant.Shares, c.Holding.Shares), max(grant.Slots, c.Holding.Slots)}
+	a.lent[id] = lease
 	l.settle(c.Key, a, now)
-	if grant != (Amount{}) && !l.idle(c.Key, now) { // a job started before the lower limits applied
-		lease.amount, grant = c.Holding, Amount{}
-		a.lent[req.From] = lease
+	if grant == (Amount{}) {
+		return grant
+	}
+	// A job may have started before the lower limits applied.
+	if left := l.spareFor(c, lease.need, now); left.Shares < grant.Shares || left.Slots < grant.Slots {
+		grant = Amount{}
+		lease.amount = c.Holding
+		a.lent[id] = lease
 		l.settle(c.Key, a, now)
 	}
 	return grant
 }
 
+// spareFor returns what this node can lend to all borrowers like that of a claim together.
+func (l *Leases) spareFor(c claim, n need, now time.Time) Amount {
+	d := l.cfg.Limits.Demand(c.Key)
+	if !idle(d, now) {
+		if n == standbyNeed {
+			return Amount{}
+		}
+		return l.accounts[c.Key].unused(c.Terms, d)
+	}
+	spare := Amount{Lendable, c.Terms.slots()}
+	if c.Owner {
+		spare.Shares = c.Terms.lendable()
+	}
+	keepsSlot := n == foreignNeed && (c.Terms.Local.KeepsSlot || slices.Contains(l.owned, c.Key))
+	if keepsSlot || !c.WantLastSlot {
+		spare.Slots--
+	}
+	return spare
+}
+
 // idle reports whether the node has no current use for a limit.
-func (l *Leases) idle(key Key, now time.Time) bool {
-	d := l.cfg.Limits.Demand(key)
+func idle(d queue.Demand, now time.Time) bool {
 	return !d.Waiting && d.InFlight == 0 && now.Sub(d.LastUsed) >= idleAfter
 }
 
-// offer returns a borrower's equal part of this node's share, as far as other borrowers do not hold that part.
-func (a *account) offer(borrower string, c claim) Amount {
-	spare := Amount{Lendable, c.Terms.slots()}
-	if !c.WantLastSlot {
-		spare.Slots--
+// observe records the node's demand at a tick.
+func (a *account) observe(d queue.Demand) {
+	if d.Started < a.demand.Started { // the queue has forgotten the host
+		a.started = nil
 	}
+	a.demand = d
+	a.started = append(a.started[max(len(a.started)-useTicks, 0):], d.Started)
+}
+
+// unused returns the part of its share that a node with light traffic can do without.
+func (a *account) unused(t Terms, d queue.Demand) Amount {
+	span := time.Duration(len(a.started)-1) * tick
+	if d.Waiting || !t.Local.Partial || span < idleAfter {
+		return Amount{}
+	}
+	spare := Amount{Lendable, max(t.slots()-2*d.InFlight-1, 0)}
+	if t.RPS > 0 {
+		rate := float64(a.demand.Started-a.started[0]+1) / span.Seconds()
+		share := t.RPS / float64(t.Nodes*max(t.Regions, 1))
+		spare.Shares = min(max(1-headroom*rate/share, 0), Lendable)
+	}
+	return spare
+}
+
+// usesOwnShare reports whether the node's traffic might wait if it had no leases.
+func (a *account) usesOwnShare(now time.Time) bool {
+	return !idle(a.demand, now) && (a.demand.InFlight >= a.terms.slots() || a.unused(a.terms, a.demand).Shares == 0)
+}
+
+// offer returns a borrower's equal part of spare, as far as other borrowers do not hold that part.
+func (a *account) offer(borrower string, n need, spare Amount) Amount {
 	var taken Amount
 	borrowers := 1
 	for id, lease := range a.lent {
-		if id == borrower {
+		switch {
+		case id == borrower:
 			continue
-		}
-		taken = taken.plus(lease.amount)
-		if lease.wanted {
+		case lease.need > n:
+			return Amount{}
+		case lease.need == n:
 			borrowers++
 		}
+		taken = taken.plus(lease.amount)
 	}
 	return Amount{
 		Shares: max(min(spare.Shares/float64(borrowers), spare.Shares-taken.Shares), 0),

@@ -13,10 +13,14 @@
 //
 // A node that joins gets a share that the requests in flight of the others may still occupy. They report those slots as borrowed.
 //
+// If a limit covers several regions, a node also borrows from their nodes, through whichever node of the region it
+// reaches. A lender serves its own region first, and each region keeps one slot, so no request waits for another region.
+//
 // See docs/operate/shared-limits.md.
 package lending
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -25,6 +29,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 )
 
 const (
@@ -40,7 +45,16 @@ const (
 type Key struct {
 	Host     string `json:"host"`
 	Receiver bool   `json:"receiver,omitempty"` // the host is a webhook receiver, not a target
+	Part     string `json:"part,omitempty"`     // of a pool; without it, the key stands for the pool's members
 }
+
+// The parts of a pool that are lent apart from its members.
+const (
+	// PartPool is the limit of the pool as a whole.
+	PartPool = "pool"
+	// PartPublic is the limits of the backends that several regions use. Its slots are fractions of a node's share.
+	PartPublic = "public"
+)
 
 // Terms are a shared limit and the number of nodes that divide it. A lease requires the same Terms on both nodes.
 type Terms struct {
@@ -48,10 +62,23 @@ type Terms struct {
 	RPS           float64 `json:"rps"`
 	MaxConcurrent int     `json:"max_concurrent"`
 	CostPerMinute float64 `json:"cost_per_minute"`
+	// Regions is the number of regions with an equal part, or 0 for one. Nodes divide their own region's part.
+	Regions int `json:"regions,omitempty"`
+	// Backends is a hash of the backends of a pool that several regions use.
+	Backends uint64 `json:"backends,omitempty"`
+	Local    Local  `json:"-"`
+}
+
+// Local is the part of Terms on which two nodes need not agree.
+type Local struct {
+	Slots     int  // the node's share of the concurrency limit; 0 means an equal share, rounded down
+	Lenient   bool // only reachable nodes have a share, and a starting node sends at once
+	Partial   bool // the node's use can be measured in requests, so it can lend while it is not idle
+	KeepsSlot bool // the node holds the slot that its region never lends
 }
 
 // slots returns one node's share of the concurrency limit.
-func (t Terms) slots() int { return max(t.MaxConcurrent/max(t.Nodes, 1), 1) }
+func (t Terms) slots() int { return cmp.Or(t.Local.Slots, max(t.MaxConcurrent/max(t.Nodes, 1), 1)) }
 
 // Amount is a part of a shared limit.
 type Amount struct {
@@ -77,7 +104,7 @@ type Limits interface {
 	Demand(Key) queue.Demand
 	// SetBalance applies a Balance to the queues before it returns.
 	SetBalance(Key, Balance)
-	// HoldShared stops or resumes the sending to all hosts with shared limits.
+	// HoldShared stops or resumes the sending to all hosts whose shared limits are not lenient.
 	HoldShared(bool)
 }
 
@@ -99,6 +126,12 @@ type Config struct {
 	// Owned returns the limits of the routes that this node owns.
 	Owned  func() []Key
 	Logger *slog.Logger
+
+	// Region is the node's region, and Regions reaches the others. Abroad returns the IDs of their nodes, by region.
+	// All three are zero without regions.
+	Region  string
+	Regions exchange.Peers
+	Abroad  func() map[string][]string
 }
 
 // Leases is a node's lender and borrower. It is safe for concurrent use.
@@ -118,6 +151,9 @@ type Leases struct {
 type account struct {
 	terms     Terms                // the terms of the borrowed leases
 	wantUntil time.Time            // the node asks for leases until this time
+	needUntil time.Time            // until this time, it asks because it has work for them
+	demand    queue.Demand         // at the last tick
+	started   []uint64             // demand.Started at the latest ticks, oldest first
 	borrowed  map[string]*borrowed // by lender
 	lent      map[string]lent      // by borrower
 	applied   Balance
@@ -154,15 +190,24 @@ func (l *Leases) advance(now time.Time) map[string]request {
 		l.cfg.Limits.HoldShared(false)
 	}
 	owned := l.cfg.Owned()
-	for _, key := range slices.Concat(l.cfg.Limits.Waiting(), owned) { // a lone owner too needs an account once a peer joins
+	for _, key := range l.cfg.Limits.Waiting() {
+		a := l.account(key)
+		a.wantUntil = now.Add(linger)
+		a.needUntil = a.wantUntil
+	}
+	for _, key := range owned { // a lone owner too needs an account once a peer joins
 		l.account(key).wantUntil = now.Add(linger)
 	}
 	l.owned = slices.DeleteFunc(owned, func(key Key) bool { return l.cfg.Limits.Terms(key) == Terms{} })
 	joined := l.joinedPeers(now)
 	for key, a := range l.accounts {
 		l.settle(key, a, now)
-		if len(joined) > 0 && a.terms != (Terms{}) {
-			a.occupySlots(joined, l.cfg.Limits.Demand(key).Excess)
+		if a.terms != (Terms{}) {
+			a.observe(l.cfg.Limits.Demand(key))
+			a.occupySlots(joined, a.demand.Excess)
+		}
+		if slices.Contains(l.owned, key) && a.usesOwnShare(now) {
+			a.needUntil = now.Add(linger)
 		}
 		if len(a.borrowed) == 0 && len(a.lent) == 0 && !now.Before(a.wantUntil) {
 			delete(l.accounts, key)
@@ -197,7 +242,8 @@ func (l *Leases) settle(key Key, a *account, now time.Time) {
 			delete(a.lent, id)
 		}
 	}
-	a.terms, b.Lent.Shares = b.Terms, min(b.Lent.Shares, Lendable)
+	a.terms = b.Terms
+	b.Lent.Shares = min(b.Lent.Shares, a.terms.lendable())
 	if b != a.applied {
 		a.applied = b
 		l.cfg.Limits.SetBalance(key, b)

@@ -25,6 +25,9 @@ type request struct {
 	From     string  `json:"from"`
 	Sequence int64   `json:"sequence"` // increases with each request of the sender
 	Claims   []claim `json:"claims"`
+	// Region is that of a borrower in another region, and To the lender. Both are empty within a cluster.
+	Region string `json:"region,omitempty"`
+	To     string `json:"to,omitempty"`
 
 	sent time.Time
 }
@@ -38,6 +41,9 @@ type claim struct {
 	Want    bool   `json:"want"`
 	// WantLastSlot reports that the borrower's own concurrency slots are all in use, or that it owns a route to the host.
 	WantLastSlot bool `json:"want_last_slot"`
+	// Owner reports that the borrower owns a route to the host, and Standby that it asks only for that reason.
+	Owner   bool `json:"owner,omitempty"`
+	Standby bool `json:"standby,omitempty"`
 }
 
 // response has one grant for each claim, in order. A grant replaces the previous grant.
@@ -45,8 +51,11 @@ type response struct {
 	Grants []Amount `json:"grants"`
 }
 
-// invalid reports whether the amount cannot be a part of one node's share.
-func (a Amount) invalid() bool { return a.Shares < 0 || a.Shares > 1 || a.Slots < 0 || a.Slots > 1<<30 }
+// invalid reports whether the amount cannot be a part of one node's share. That of a foreign lender may be
+// as large as many shares of the borrower.
+func (a Amount) invalid(foreign bool) bool {
+	return a.Shares < 0 || a.Shares > 1 && !foreign || a.Slots < 0 || a.Slots > 1<<30
+}
 
 func (r *request) check() error {
 	if r.From == "" {
@@ -56,7 +65,7 @@ func (r *request) check() error {
 		return fmt.Errorf("claims must have at most %d entries, got %d", maxClaims, len(r.Claims))
 	}
 	for _, c := range r.Claims {
-		if c.Holding.invalid() {
+		if c.Holding.invalid(r.Region != "") {
 			return fmt.Errorf("holding must be a part of one share, got %+v", c.Holding)
 		}
 	}
@@ -74,6 +83,10 @@ func (l *Leases) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		httpjson.Error(w, http.StatusBadRequest, "invalid lease request: "+err.Error())
 		return
 	}
+	if req.To != "" && req.To != l.cfg.SelfID {
+		httpjson.Write(w, http.StatusOK, l.relay(r.Context(), &req))
+		return
+	}
 	httpjson.Write(w, http.StatusOK, l.respond(&req)) // if the response is lost, the borrower's next request returns the grants
 }
 
@@ -82,7 +95,11 @@ func (l *Leases) respond(req *request) response {
 	defer l.mu.Unlock()
 	resp, now := response{Grants: make([]Amount, len(req.Claims))}, time.Now()
 	for i, c := range req.Claims {
-		resp.Grants[i] = l.lend(req, c, now)
+		if req.Region != "" {
+			resp.Grants[i] = l.lendAbroad(req, c, now)
+		} else {
+			resp.Grants[i] = l.lend(req, c, now)
+		}
 	}
 	return resp
 }

@@ -9,34 +9,29 @@ import (
 
 var _ lending.Limits = (*Service)(nil)
 
-// terms returns the terms on which a limit is lent, or the zero Terms if it is not. A pool has one slot for each
-// node, which stands for the node's share of every member's concurrency limit. The caller holds p.mu.
-func (p *Policy) terms(key lending.Key) lending.Terms {
-	all := p.targets
-	if key.Receiver {
-		all = p.webhooks
-	}
-	t := all.For(key.Host)
-	switch _, isPool := job.PoolOfHost(key.Host); {
-	case p.nodes < 2 || !t.Shared && !isPool:
-		return lending.Terms{}
-	case isPool:
-		return lending.Terms{Nodes: p.nodes, MaxConcurrent: p.nodes}
-	}
-	return lending.Terms{Nodes: p.nodes, RPS: t.RPS, MaxConcurrent: t.MaxConcurrent, CostPerMinute: t.Metering.CostPerMinute}
-}
-
-// loan returns the net effect of the leases on a shared limit. Borrowed shares end with any change of the terms, but lent
-// shares stay lent. The caller holds p.mu.
-func (p *Policy) loan(key lending.Key) pace.Loan {
-	if p.nodes == 1 {
+// loan returns the net effect of the leases on a shared limit with the given terms. Borrowed shares end with any change
+// of the terms, but lent shares stay lent. The caller holds p.mu.
+func (p *Policy) loan(key lending.Key, terms lending.Terms) pace.Loan {
+	if p.nodes == 1 && terms.Regions == 0 && !terms.Local.Lenient {
 		return pace.Loan{}
 	}
 	b := p.balances[key]
-	if b.Terms != p.terms(key) {
+	if b.Terms != terms {
 		b.Borrowed = lending.Amount{}
 	}
-	return pace.Loan{Shares: b.Borrowed.Shares - b.Lent.Shares, Slots: b.Borrowed.Slots - b.Lent.Slots, Hold: p.holdShared}
+	return pace.Loan{
+		Shares: b.Borrowed.Shares - b.Lent.Shares, Slots: b.Borrowed.Slots - b.Lent.Slots,
+		Hold: p.holdShared && !terms.Local.Lenient,
+	}
+}
+
+// KeysOf returns the limits of a target that may be lent.
+func KeysOf(host string) []lending.Key {
+	keys := []lending.Key{{Host: host}}
+	if _, isPool := job.PoolOfHost(host); isPool {
+		keys = append(keys, totalKey(host), lending.Key{Host: host, Part: lending.PartPublic})
+	}
+	return keys
 }
 
 // Terms implements lending.Limits.
@@ -54,8 +49,10 @@ func (s *Service) Waiting() []lending.Key {
 			continue
 		}
 		for _, host := range s.queueOf(receiver).WaitingHosts() {
-			if key := (lending.Key{Host: host, Receiver: receiver}); s.Terms(key) != (lending.Terms{}) {
-				keys = append(keys, key)
+			for _, key := range KeysOf(host) {
+				if key.Receiver = receiver; s.Terms(key) != (lending.Terms{}) {
+					keys = append(keys, key)
+				}
 			}
 		}
 	}
@@ -71,19 +68,18 @@ func (p *Policy) anyShared(receiver bool) bool {
 		all = p.webhooks
 	}
 	for _, t := range all.Hosts {
-		if t.Shared {
+		if t.hasTotals() {
 			return true
 		}
 	}
-	return all.Default.Shared || !receiver && p.pools != nil && !p.pools.Empty()
+	return all.Default.hasTotals() || len(all.Pools) > 0 || !receiver && p.pools != nil && p.pools.AnyBut(nil)
 }
 
 // Demand implements lending.Limits.
 func (s *Service) Demand(key lending.Key) queue.Demand {
 	d := s.queueOf(key.Receiver).Demand(key.Host)
-	if id, ok := job.PoolOfHost(key.Host); ok && s.policy.pools != nil {
-		share := s.policy.PoolShare(id)
-		d.Excess = max(s.policy.pools.SharesInUse(id, share.Nodes)-share.Slots, 0)
+	if id, ok := job.PoolOfHost(key.Host); ok && s.policy.pools != nil && key.Part != lending.PartPool {
+		d.Excess = s.policy.pools.ExcessShares(id, s.policy.PoolShare(id), key.Part == lending.PartPublic)
 	}
 	return d
 }

@@ -20,7 +20,7 @@ type Target struct {
 	Timeout       time.Duration // limit of one attempt; 0 means no limit
 	SlowStart     bool          // ramp the rate up at the start, after an idle period and for each new tenant
 	ShareByUse    bool          // balance tenants by the capacity that their requests use, not by the number of requests
-	Shared        bool          // RPS, MaxConcurrent and the cost budget apply to all nodes of the cluster together
+	Shared        bool          // RPS, MaxConcurrent and the cost budget are totals, in which a missing node keeps its share
 	Metering      pace.Metering // cost budget, weights and learned limits; ignored for webhook receivers
 	TenantHints   bool          // a rate or concurrency hint limits only the tenant that received it
 	Adaptive      bool          // find the least concurrency that gives full throughput; MaxConcurrent is the maximum
@@ -28,6 +28,11 @@ type Target struct {
 	AdaptivePlain bool          // like Adaptive, but only for a route's plain calls, and only if the node may probe the target
 	AwaitRestart  bool          // if HoldWhileDown is 0, work waits 30 s for a target that has responded before
 	NoDefaultHold bool          // if HoldWhileDown is 0, queued work does not wait an hour for a host that is down
+
+	// Without Shared, the Written limits are totals for the nodes that are reachable, unless the host is a loopback address.
+	Written  Written
+	PerNode  bool // shared: false, so no limit is a total
+	Regional bool // shared: region, so each region has the totals
 
 	// These apply to jobs, but not to the calls of routes, the lines of batches or POST /proxy. A receiver takes only MaxRetries.
 	MaxRetries             int  // the retries of work that sets none, or -1 for no limit; ignored without HasMaxRetries
@@ -37,11 +42,19 @@ type Target struct {
 	MaxConcurrentPerTenant int  // jobs of one tenant in flight; 0 means no limit
 }
 
+// Written says which limits of a Target the YAML file sets.
+type Written struct{ RPS, MaxConcurrent, Cost bool }
+
+// Backend is a backend that a route lists. Limits is empty if it has none, and otherwise any text that identifies them.
+type Backend struct{ URL, Limits string }
+
 // Targets holds the configured limits of all targets, or of all webhook receivers.
 type Targets struct {
 	Default Target
 	Hosts   map[string]Target // by job.HostOf; a key such as *.example.com matches every subdomain
 	Pools   map[string]Target // by pool ID; see PoolDefaults for other pools
+	// Backends repeats the backends of the YAML file's routes, by pool ID. The node derives it.
+	Backends map[string][]Backend
 }
 
 // For returns the limits for a URL's host[:port]: those of its own entry, else those of the longest matching wildcard,

@@ -57,6 +57,10 @@ type Policy struct {
 	ports     portMismatches            // for targets only
 	overrides map[string]store.Override // by host
 	nodes     int                       // how many nodes divide the shared limits; 0 while the number is unknown
+	division  division
+	listed    map[string]listedPool // by pool host
+	addresses addresses             // it has its own lock
+	changes   int                   // counts the changes of anything that decides a share
 
 	balances   map[lending.Key]lending.Balance // the shared limits with leases
 	holdShared bool                            // nothing is sent to hosts with shared limits
@@ -73,6 +77,7 @@ func LoadPolicy(ctx context.Context, c Config) (*Policy, error) {
 		targets: c.Targets, webhooks: c.Webhooks, ports: newPortMismatches(c.Targets), overrides: map[string]store.Override{}, nodes: 1,
 		balances: map[lending.Key]lending.Balance{},
 	}
+	p.listPools()
 	for host, o := range overrides {
 		if !strings.HasPrefix(host, pauses.OverridePrefix) {
 			p.overrides[host] = o
@@ -150,7 +155,7 @@ func (p *Policy) TargetSettings(host string) pace.Settings {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	t := p.targets.For(host)
-	s, o := p.settings(lending.Key{Host: host}, t), p.overrides[host].At(time.Now())
+	s, o := p.settings(totalKey(host), t), p.overrides[host].At(time.Now())
 	s.Metering, s.HoldWhileDown, s.AwaitRestart = t.Metering, t.HoldWhileDown, t.AwaitRestart
 	s.AdaptivePlain = t.AdaptivePlain && o.MaxConcurrent == 0
 	if o.RPS > 0 {
@@ -176,9 +181,12 @@ func (p *Policy) settings(key lending.Key, t Target) pace.Settings {
 		Parts:   pace.Parts{RPS: 1, MaxConcurrent: 1},
 		HintTTL: p.hintTTL, Idle: p.idle, Breaker: p.cooldown,
 	}
-	if t.Shared {
+	if terms := p.terms(key); terms != (lending.Terms{}) {
+		s.Parts = partsOf(terms)
+		s.Parts.Loan = p.loan(key, terms)
+	} else if t.Shared {
 		s.Parts = p.divisors()
-		s.Parts.Loan = p.loan(key)
+		s.Parts.Loan = p.loan(key, terms)
 	}
 	if t.ShareByUse {
 		s.Fairness = pace.ByUse

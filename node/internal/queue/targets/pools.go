@@ -13,10 +13,11 @@ import (
 type Pools interface {
 	// Capacity returns what a pool's members can take, and whether the pool has members.
 	Capacity(pool string, share PoolShare) (_ PoolCapacity, hasMembers bool)
-	// SharesInUse returns how many of the nodes' shares this node's requests occupy at the fullest member.
-	SharesInUse(pool string, nodes int) int
-	// Empty reports whether no pool has a member.
-	Empty() bool
+	// ExcessShares returns how many shares beyond share this node's requests occupy at the fullest member. It covers
+	// either the members in share.Public, or the others.
+	ExcessShares(pool string, share PoolShare, public bool) int
+	// AnyBut reports whether a pool other than the listed ones has a member.
+	AnyBut(listed map[string][]Backend) bool
 }
 
 // PoolShare is this node's part of each member of a pool. Rate and Slots count equal shares, and are 1 without leases.
@@ -28,6 +29,28 @@ type PoolShare struct {
 	Adaptive bool
 	// HoldWhileDown is the pool's Target.HoldWhileDown.
 	HoldWhileDown time.Duration
+	// Public has the URLs of the backends whose limits cover several regions. For those, this node holds PublicSlots
+	// of PublicTotal equal shares.
+	Public                   map[string]bool
+	PublicSlots, PublicTotal int
+}
+
+// publicShares is the number of shares of a public backend that each node owns, so that it can lend all but a little.
+const publicShares = 20
+
+// Of returns how many of the equal shares of a backend's limits this node holds.
+func (s PoolShare) Of(url string) (held, total int) {
+	if s.Public != nil && s.Public[url] {
+		return s.PublicSlots, s.PublicTotal
+	}
+	return s.Slots, s.Nodes
+}
+
+// WithLent returns the share with what the node has lent, which it gets back when it has work.
+func (s PoolShare) WithLent() PoolShare {
+	s.Slots = max(s.Slots, 1)
+	s.PublicSlots = max(s.PublicSlots, publicShares)
+	return s
 }
 
 // PoolCapacity is the sum of the limits of a pool's members.
@@ -63,6 +86,7 @@ const (
 // PoolDefaults returns the limits of a pool without an entry. A pool inherits all defaults except the rate and the concurrency.
 func PoolDefaults(defaults Target) Target {
 	defaults.RPS, defaults.MaxConcurrent, defaults.Adaptive = defaultPoolRPS, defaultPoolMaxConcurrent, false
+	defaults.Written = Written{Cost: defaults.Written.Cost}
 	return defaults
 }
 
@@ -87,16 +111,38 @@ func (p *Policy) PoolShare(id string) PoolShare {
 // poolShare is PoolShare for a caller that holds p.mu.
 func (p *Policy) poolShare(id string) PoolShare {
 	t := p.targets.lookupPool(id)
-	s := PoolShare{Nodes: cmp.Or(p.nodes, unknownClusterSize), Rate: 1, Slots: 1, Adaptive: t.Adaptive, HoldWhileDown: t.HoldWhileDown}
+	if p.nodes == 1 && p.division.peers == 0 && len(p.division.regions) == 0 {
+		return PoolShare{Nodes: 1, Rate: 1, Slots: 1, Adaptive: t.Adaptive, HoldWhileDown: t.HoldWhileDown}
+	}
+	key := lending.Key{Host: job.PoolHost(id)}
+	nodes, lenient := p.nodesOf(key, t)
+	s := PoolShare{Nodes: cmp.Or(nodes, unknownClusterSize), Rate: 1, Slots: 1, Adaptive: t.Adaptive, HoldWhileDown: t.HoldWhileDown}
+	if len(p.division.regions) > 0 {
+		p.addPublicShare(&s, key.Host)
+	}
 	if s.Nodes == 1 {
 		return s
 	}
-	loan := p.loan(lending.Key{Host: job.PoolHost(id)})
+	loan := p.loan(key, memberTerms(nodes, lenient))
 	if loan.Hold {
 		loan = pace.Loan{Shares: -lending.Lendable, Slots: -1}
 	}
 	s.Rate, s.Slots = 1+loan.Shares, max(1+loan.Slots, 0)
 	return s
+}
+
+// addPublicShare sets the node's part of the pool's backends that other regions use too. The caller holds p.mu.
+func (p *Policy) addPublicShare(s *PoolShare, host string) {
+	key := lending.Key{Host: host, Part: lending.PartPublic}
+	terms := p.terms(key)
+	if terms == (lending.Terms{}) {
+		return
+	}
+	s.Public = p.listed[host].public
+	s.PublicTotal = terms.Nodes * terms.Regions * publicShares
+	if loan := p.loan(key, terms); !loan.Hold {
+		s.PublicSlots = max(publicShares+loan.Slots, 0)
+	}
 }
 
 // poolCapacity returns the capacity of a pool at a share, and whether the pool has members.
@@ -115,20 +161,29 @@ func (p *Policy) capToPool(host string, s pace.Settings) pace.Settings {
 	}
 	share := p.poolShare(id)
 	live, _ := p.poolCapacity(id, share)
-	s.Adaptive, s.Parts.Loan = false, pace.Loan{Shares: share.Rate - 1} // the members have the adaptive limits
+	s.Adaptive = false // the members have the adaptive limits
+	hasTotal := p.terms(totalKey(host)) != lending.Terms{}
+	if !hasTotal { // as in v0.12.0, the leases on the members then cover the pool's own rate
+		s.Parts.Loan = pace.Loan{Shares: share.Rate - 1}
+	}
+	kept := s.Own().MaxConcurrent
+	if s.Parts.MaxConcurrent > 1 {
+		kept = max(kept+min(s.Parts.Loan.Slots, 0), 0)
+	}
 	if live.RPS > 0 && live.RPS*max(share.Rate, 1)/float64(share.Nodes) < s.Own().RPS {
 		s.RPS, s.Parts.RPS = live.RPS, share.Nodes
+		s.Parts.Loan.Shares = min(s.Parts.Loan.Shares, share.Rate-1)
 	}
 	if live.Listed && !s.Metering.Enabled() { // only a metered target reserves backends; this rate imposes no ramp
 		s.Metering.StartRPS = defaultPoolRPS
 	}
 	if live.ByKind {
-		s.Parts.Loan.Usable = s.Own().MaxConcurrent
+		s.Parts.Loan.Usable = kept
 	}
 	if live.MaxConcurrent > 0 {
 		s.Rising = live.Rising && live.MaxConcurrent < s.Own().MaxConcurrent
 		s.MaxConcurrent, s.Parts.MaxConcurrent = min(s.Own().MaxConcurrent, live.MaxConcurrent), 1
-		s.Parts.Loan.Unavailable = max(s.MaxConcurrent-(live.MaxConcurrent-live.Unavailable), 0)
+		s.Parts.Loan.Unavailable = max(s.MaxConcurrent-min(live.MaxConcurrent-live.Unavailable, kept), 0)
 	}
 	return s
 }

@@ -32,11 +32,19 @@ func NewService(policy *Policy, jobs, webhooks *queue.Queue) *Service {
 
 // Reload replaces the limits from the YAML file. Overrides stay in effect.
 func (s *Service) Reload(targets, webhooks Targets) {
-	p := s.policy
-	p.mu.Lock()
-	p.targets, p.webhooks, p.ports = targets, webhooks, newPortMismatches(targets)
-	p.mu.Unlock()
-	p.warnIfTooFewSlots()
+	s.change(func(p *Policy) {
+		p.targets, p.webhooks, p.ports = targets, webhooks, newPortMismatches(targets)
+		p.listPools()
+	})
+	s.policy.warnIfTooFewSlots()
+}
+
+// change edits the policy under its lock, and applies the result to the queues.
+func (s *Service) change(edit func(*Policy)) {
+	s.policy.mu.Lock()
+	edit(s.policy)
+	s.policy.changes++
+	s.policy.mu.Unlock()
 	s.reconfigure(nil)
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/lending"
 )
 
 // unknownClusterSize divides a shared limit until the node has learned the size of its cluster. The share must be small:
@@ -24,6 +25,7 @@ func (s *Service) SetNodes(nodes int) {
 	p.mu.Lock()
 	before := p.nodes
 	p.nodes = nodes
+	p.changes++
 	anyShared := len(p.sharedSlots()) > 0
 	p.mu.Unlock()
 	if anyShared && before != nodes {
@@ -36,16 +38,22 @@ func (s *Service) SetNodes(nodes int) {
 // AwaitsShare reports whether the node has shared limits, but has not learned the size of its cluster yet.
 func (p *Policy) AwaitsShare() bool {
 	p.mu.RLock()
-	unknown, pools := p.nodes == 0, p.pools
+	unknown, pools, listed := p.nodes == 0, p.pools, p.targets.Backends
 	anyShared := unknown && len(p.sharedSlots()) > 0
+	if p.division.older {
+		listed = nil
+	}
 	p.mu.RUnlock()
-	return anyShared || unknown && pools != nil && !pools.Empty()
+	return anyShared || unknown && pools != nil && pools.AnyBut(listed)
 }
 
-// shared returns the cluster-wide limits of a target and the number of nodes, or nil if its limits are per node.
+// shared returns the totals of a target and the number of nodes, or nil if its limits are per node.
 func (p *Policy) shared(host string) *apiwire.Shared {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
+	if t := p.terms(totalKey(host)); t != (lending.Terms{}) {
+		return &apiwire.Shared{Nodes: t.Nodes, Regions: t.Regions, RPS: t.RPS, MaxConcurrent: t.MaxConcurrent}
+	}
 	t := p.targets.For(host)
 	if !t.Shared {
 		return nil
@@ -84,6 +92,11 @@ func (p *Policy) sharedSlots() map[string]int {
 			if t.Shared {
 				found[kind+" "+host] = t.MaxConcurrent
 			}
+		}
+	}
+	for id, t := range p.targets.Pools {
+		if t.Shared {
+			found["pool "+id] = t.MaxConcurrent
 		}
 	}
 	return found

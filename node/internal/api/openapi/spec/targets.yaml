@@ -196,10 +196,11 @@ components:
         wait_until: {type: integer, format: int64, description: When the budget allows the next job. Absent if a job may start now.}
     SharedLimits:
       type: object
-      description: The limits that the nodes of a cluster share.
+      description: The limits that are totals for several nodes. A limit that applies to each node is 0.
       required: [nodes, rps, max_concurrent]
       properties:
-        nodes: {type: integer, description: "The number of nodes, or 0 while it is unknown."}
+        nodes: {type: integer, description: "The number of nodes in this region, or 0 while it is unknown."}
+        regions: {type: integer, description: The number of regions with an equal part. Absent for one.}
         rps: {type: number, format: double}
         max_concurrent: {type: integer}
     Breaker:

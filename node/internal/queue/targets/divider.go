@@ -1,0 +1,209 @@
+package targets
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/lending"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+const (
+	divideInterval = 250 * time.Millisecond
+	// memberGrace is how long a member keeps its share after a failed probe, which a busy machine can cause.
+	memberGrace = 2 * time.Second
+	// logDelay is how long the shares must have been stable before they are logged.
+	logDelay = time.Second
+)
+
+// Divider keeps a Service informed of the members and the regions that divide the totals. Set its fields before Run.
+type Divider struct {
+	Service *Service
+	SelfID  string
+	Members exchange.Peers
+	// Probed returns the result of a member's latest probe: whether it has failed, or the member runs v0.12.0.
+	Probed func(id string) (unreachable, older bool)
+
+	// Region is the node's region. Without one, the fields below are not used.
+	Region  string
+	Regions exchange.Peers
+	// Retired reports whether another region is drained or taken over, and Drained whether this one is drained.
+	Retired  func(region string) bool
+	Drained  func() bool
+	LookupIP func(ctx context.Context, host string) ([]netip.Addr, error)
+
+	mu      sync.Mutex // guards the fields below
+	members map[string]memberState
+	others  map[string]*regionState
+	own     *fleetTotals
+	ownOf   int // the Policy.changes from which own was derived
+}
+
+type memberState struct {
+	seen  time.Time
+	older bool
+}
+
+// Run follows the members and the regions until ctx ends. It always returns nil.
+func (d *Divider) Run(ctx context.Context) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	if d.Region != "" {
+		running.Go(func() { d.exchangeTotals(ctx) })
+		running.Go(func() { d.resolveNames(ctx) })
+	}
+	log := shareLog{policy: d.Service.policy}
+	for range ctxtime.Rounds(ctx, divideInterval) {
+		d.Update()
+		log.update(time.Now())
+	}
+	return nil
+}
+
+// Update divides the totals anew if the members or the regions have changed. Calls must not overlap.
+func (d *Divider) Update() {
+	next := d.division(time.Now())
+	p := d.Service.policy
+	p.mu.RLock()
+	before := p.division
+	p.mu.RUnlock()
+	if !reflect.DeepEqual(before, next) {
+		d.Service.change(func(p *Policy) { p.division = next })
+	}
+}
+
+func (d *Divider) division(now time.Time) (next division) {
+	members := map[string]memberState{}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, id := range d.Members.PeerIDs() {
+		m := d.members[id]
+		if unreachable, older := d.Probed(id); !unreachable {
+			m = memberState{now, older}
+		}
+		if now.Sub(m.seen) > memberGrace {
+			continue
+		}
+		members[id] = m
+		next.older = next.older || m.older
+		if next.peers++; id < d.SelfID {
+			next.rank++
+		}
+	}
+	d.members = members
+	if d.Region != "" && !d.ownTotals().empty() {
+		next.drained = d.Drained()
+		next.regions = d.sendingRegions(now)
+	} else {
+		d.others = nil
+	}
+	return next
+}
+
+func (d *Divider) resolveNames(ctx context.Context) {
+	for range ctxtime.Rounds(ctx, divideInterval) {
+		if d.Service.policy.addresses.resolve(ctx, d.LookupIP) {
+			d.Service.change((*Policy).listPools)
+		}
+	}
+}
+
+// entries returns a key for each entry of the YAML file, in a fixed order. A key without a host stands for the default.
+// The caller holds p.mu.
+func (p *Policy) entries() (keys []lending.Key) {
+	for _, host := range append(slices.Sorted(maps.Keys(p.targets.Hosts)), "") {
+		keys = append(keys, lending.Key{Host: host})
+	}
+	for _, id := range slices.Sorted(maps.Keys(p.targets.Pools)) {
+		keys = append(keys, KeysOf(job.PoolHost(id))[1:]...)
+	}
+	for _, host := range append(slices.Sorted(maps.Keys(p.webhooks.Hosts)), "") {
+		keys = append(keys, lending.Key{Host: host, Receiver: true})
+	}
+	return keys
+}
+
+// repeatsTarget reports whether key is that of a receiver which has the totals of the target at its host. The caller
+// holds p.mu.
+func (p *Policy) repeatsTarget(key lending.Key) bool {
+	target := lending.Key{Host: key.Host}
+	return key.Receiver && p.totalOf(key, p.entry(key)) == p.totalOf(target, p.entry(target))
+}
+
+// describe names an entry for an operator.
+func describe(key lending.Key) string {
+	switch {
+	case key.Part == lending.PartPublic:
+		return "the public backends of " + key.Host
+	case key.Receiver:
+		return "webhooks to " + cmp.Or(key.Host, "any other host")
+	}
+	return cmp.Or(key.Host, "any other host")
+}
+
+// shareLog logs each total with the node's share, at the start and after each lasting change.
+type shareLog struct {
+	policy  *Policy
+	changes int
+	due     time.Time // zero if changes is logged
+	older   bool
+	logged  map[lending.Key][]any
+}
+
+func (l *shareLog) update(now time.Time) {
+	p := l.policy
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if l.logged == nil || l.changes != p.changes {
+		l.changes = p.changes
+		l.due = now.Add(logDelay)
+	}
+	if l.logged == nil {
+		l.logged = map[lending.Key][]any{}
+	}
+	if l.due.IsZero() || now.Before(l.due) {
+		return
+	}
+	l.due = time.Time{}
+	if p.division.older && !l.older {
+		p.logger.Info("a member runs v0.12.0, so only limits with shared: true are totals, and only for this region")
+	}
+	l.older = p.division.older
+	for _, key := range p.entries() {
+		attrs := p.shareAttrs(key)
+		if attrs != nil && !slices.Equal(attrs, l.logged[key]) {
+			p.logger.Info("limit is a total", attrs...)
+		}
+		l.logged[key] = attrs
+	}
+}
+
+// shareAttrs returns the totals of an entry and the node's share of each, or nil. The caller holds p.mu.
+func (p *Policy) shareAttrs(key lending.Key) []any {
+	t := p.entry(key)
+	sum, terms := p.totalOf(key, t), p.terms(key)
+	if sum == (total{}) || p.repeatsTarget(key) || p.nodes == 0 && t.Shared || sum.Backends != 0 && terms.Regions == 0 {
+		return nil
+	}
+	own := pace.Settings{RPS: t.RPS, MaxConcurrent: t.MaxConcurrent, Metering: t.Metering, Parts: partsOf(terms)}.Own()
+	attrs := []any{"of", describe(key), "regions", max(terms.Regions, 1), "nodes", max(terms.Nodes, 1)}
+	if sum.RPS > 0 {
+		attrs = append(attrs, "rps", sum.RPS, "rps_share", own.RPS)
+	}
+	if sum.MaxConcurrent > 0 {
+		attrs = append(attrs, "max_concurrent", sum.MaxConcurrent, "max_concurrent_share", own.MaxConcurrent)
+	}
+	if sum.CostPerMinute > 0 {
+		attrs = append(attrs, "cost_per_minute", sum.CostPerMinute, "cost_per_minute_share", own.Metering.CostPerMinute)
+	}
+	return attrs
+}

@@ -1,0 +1,227 @@
+package targets
+
+import (
+	"fmt"
+	"hash/fnv"
+	"net/url"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/lending"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// This file decides which limits are totals, and who has a share of each. A total is divided equally among the regions
+// that have it, and each region's part among its nodes. All methods of Policy here require p.mu.
+
+// total holds the limits of one lending.Key that apply to several nodes together. The others are zero.
+type total struct {
+	_             struct{} `cbor:",toarray"`
+	RPS           float64
+	MaxConcurrent int
+	CostPerMinute float64
+	Backends      uint64 // as in lending.Terms
+}
+
+// division is who may be sending at present, as a Divider sees it.
+type division struct {
+	peers   int  // the other members that are reachable
+	rank    int  // how many of those have a lower ID
+	older   bool // one runs v0.12.0, in which only Shared limits are totals, and only for the cluster
+	drained bool // an operator has drained this region
+	regions []region
+}
+
+// region is another region that may be sending.
+type region struct {
+	name   string
+	before bool         // its name sorts before this region's
+	silent bool         // it keeps its part only of Shared limits
+	totals *fleetTotals // nil until it has responded; it is then assumed to have this region's
+}
+
+// listedPool describes the backends that a route lists.
+type listedPool struct {
+	local, private bool            // a backend has such an address
+	all            uint64          // a hash of all URLs
+	public         map[string]bool // the URLs of the public backends with limits
+	limits         uint64          // a hash of those with their limits, or 0 if there are none
+}
+
+// totalKey returns the key of the limits that the YAML file sets for a target or a pool.
+func totalKey(host string) lending.Key {
+	if _, isPool := job.PoolOfHost(host); isPool {
+		return lending.Key{Host: host, Part: lending.PartPool}
+	}
+	return lending.Key{Host: host}
+}
+
+func (t Target) hasTotals() bool { return t.Shared || !t.PerNode && t.Written != Written{} }
+
+// listPools derives p.listed from the limits and from what is known about the addresses.
+func (p *Policy) listPools() {
+	p.listed = make(map[string]listedPool, len(p.targets.Backends))
+	for id, backends := range p.targets.Backends {
+		pool := listedPool{public: map[string]bool{}}
+		for _, b := range backends { // sums do not depend on the order
+			pool.all += hash(b.URL)
+			u, err := url.Parse(b.URL)
+			switch {
+			case err != nil || isLoopback(u.Host):
+				pool.local, pool.private = true, true
+			case p.addresses.isPrivate(u.Host):
+				pool.private = true
+			case b.Limits != "":
+				pool.public[b.URL] = true
+				pool.limits += hash(b.URL + " " + b.Limits)
+			}
+		}
+		p.listed[job.PoolHost(id)] = pool
+	}
+}
+
+func hash(text string) uint64 {
+	h := fnv.New64a()
+	fmt.Fprint(h, text)
+	return h.Sum64()
+}
+
+func (p *Policy) entry(key lending.Key) Target {
+	if key.Receiver {
+		return p.webhooks.For(key.Host)
+	}
+	return p.targets.For(key.Host)
+}
+
+// totalOf returns the totals of a key whose entry is t.
+func (p *Policy) totalOf(key lending.Key, t Target) (sum total) {
+	switch {
+	case p.division.older && (key.Part != "" || !t.Shared):
+		return total{}
+	case key.Part == lending.PartPublic:
+		return total{Backends: p.listed[key.Host].limits}
+	case !t.hasTotals():
+		return total{}
+	case !t.Shared && !t.Regional && (p.listed[key.Host].local || key.Part == "" && isLoopback(key.Host)):
+		return total{}
+	}
+	if t.Shared || t.Written.RPS {
+		sum.RPS = t.RPS
+	}
+	if t.Shared || t.Written.MaxConcurrent {
+		sum.MaxConcurrent = t.MaxConcurrent
+	}
+	if t.Shared || t.Written.Cost {
+		sum.CostPerMinute = t.Metering.CostPerMinute
+	}
+	return sum
+}
+
+// fleetTotalOf is totalOf for the limits that other regions may share.
+func (p *Policy) fleetTotalOf(key lending.Key, t Target) total {
+	sum := p.totalOf(key, t)
+	if sum == (total{}) || p.division.older || t.Regional || t.PerNode {
+		return total{}
+	}
+	switch pool, listed := p.listed[key.Host]; {
+	case key.Part == "" && p.addresses.isPrivate(key.Host), key.Part == lending.PartPool && (!listed || pool.private):
+		return total{}
+	case key.Part == lending.PartPool:
+		sum.Backends = pool.all
+	}
+	return sum
+}
+
+// regionsOf returns how many regions divide a limit, and how many of them sort before this one.
+func (p *Policy) regionsOf(key lending.Key, t Target) (count, rank int) {
+	if len(p.division.regions) == 0 {
+		return 1, 0
+	}
+	own := p.fleetTotalOf(key, t)
+	count = 1
+	for _, r := range p.division.regions {
+		if own == (total{}) || r.silent && !t.Shared || r.totals != nil && r.totals.of(key) != own {
+			continue
+		}
+		if count++; r.before {
+			rank++
+		}
+	}
+	return count, rank
+}
+
+// nodesOf returns how many nodes divide the limits of an entry, or 0 while that is unknown. Only the reachable nodes
+// count, unless the limit is Shared, or is the capacity that the members of a pool register.
+func (p *Policy) nodesOf(key lending.Key, t Target) (nodes int, lenient bool) {
+	if t.Shared || p.division.older {
+		return p.nodes, false
+	}
+	if _, isPool := job.PoolOfHost(key.Host); isPool && key.Part == "" && p.listed[key.Host].all == 0 {
+		return p.nodes, false
+	}
+	return p.division.peers + 1, true
+}
+
+// memberTerms returns the terms of a pool's members. Each node has one slot, which stands for its share of every
+// member's concurrency limit.
+func memberTerms(nodes int, lenient bool) lending.Terms {
+	if nodes < 2 {
+		return lending.Terms{}
+	}
+	return lending.Terms{Nodes: nodes, MaxConcurrent: nodes, Local: lending.Local{Lenient: lenient}}
+}
+
+// terms returns the terms on which a limit is divided and lent, or the zero Terms if it is not.
+func (p *Policy) terms(key lending.Key) lending.Terms {
+	d := &p.division
+	if p.nodes < 2 && d.peers == 0 && len(d.regions) == 0 {
+		return lending.Terms{}
+	}
+	t := p.entry(key)
+	nodes, lenient := p.nodesOf(key, t)
+	if _, isPool := job.PoolOfHost(key.Host); isPool && key.Part == "" {
+		return memberTerms(nodes, lenient)
+	}
+	sum := p.totalOf(key, t)
+	isPublic := key.Part == lending.PartPublic
+	local := lending.Local{
+		Lenient:   lenient,
+		Partial:   key.Part == "" && sum.CostPerMinute == 0,
+		KeepsSlot: d.rank == 0 && !d.drained,
+	}
+	regions, rank := p.regionsOf(key, t)
+	switch {
+	case sum == total{}, nodes*regions < 2, isPublic && regions < 2:
+		return lending.Terms{}
+	case isPublic:
+		local.Slots = publicShares
+	case lenient:
+		local.Slots = max(split(split(sum.MaxConcurrent, regions, rank), nodes, d.rank), 1)
+	default:
+		local.Slots = max(sum.MaxConcurrent/(nodes*regions), 1)
+	}
+	terms := lending.Terms{
+		Nodes: nodes, RPS: sum.RPS, MaxConcurrent: sum.MaxConcurrent, CostPerMinute: sum.CostPerMinute,
+		Backends: sum.Backends, Local: local,
+	}
+	if regions > 1 {
+		terms.Regions = regions
+	}
+	return terms
+}
+
+// split returns the part of slots for one of n parties. Those of the lowest ranks get the remainder.
+func split(slots, n, rank int) int { return (slots + n - 1 - rank) / n }
+
+// partsOf returns the numbers by which terms divide each limit.
+func partsOf(t lending.Terms) pace.Parts {
+	divisor := func(isTotal bool) int {
+		if isTotal {
+			return t.Nodes * max(t.Regions, 1)
+		}
+		return 1
+	}
+	return pace.Parts{
+		RPS: divisor(t.RPS > 0), MaxConcurrent: divisor(t.MaxConcurrent > 0), Cost: divisor(t.CostPerMinute > 0),
+		Slots: t.Local.Slots,
+	}
+}

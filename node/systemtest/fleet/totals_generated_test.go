@@ -1,0 +1,123 @@
+package fleet_test
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+// totalsDraw is a generated fleet with one limit.
+type totalsDraw struct {
+	totalsPlan
+	rps, slots int
+	takes      time.Duration // for a response
+	route      bool          // the load is the calls of a route with an owner, and not jobs
+}
+
+func drawTotals(r *rand.Rand) totalsDraw {
+	d := totalsDraw{rps: 10 + r.IntN(31), slots: 72, route: r.IntN(3) == 0}
+	d.takes = time.Duration(r.IntN(200)) * time.Millisecond
+	if r.IntN(5) == 0 { // the slots are the limit
+		d.rps = 1000
+		d.takes = 2 * time.Second
+	}
+	for range []int{1, 2, 2, 2, 3, 3}[r.IntN(6)] {
+		d.sizes = append(d.sizes, 1+r.IntN(4))
+	}
+	d.gossip = r.IntN(2) == 0
+	d.firstOnly = r.IntN(2) == 0
+	d.latency = time.Duration(5+r.IntN(116)) * time.Millisecond
+	limits := fmt.Sprintf("rps: %d, max_concurrent: %d%s", d.rps, d.slots, []string{"", "", ", shared: true"}[r.IntN(3)])
+	d.file = fmt.Sprintf([]string{"upstreams: {api.test: {%s}}", "upstreams: {'*.test': {%s}}", "defaults: {%s}"}[r.IntN(3)], limits)
+	if d.route {
+		d.file = fmt.Sprintf("routes: {api: {url: 'http://api.test', api: http, %s}}", limits)
+	}
+	return d
+}
+
+// capacity is the number of requests a second that the limits allow.
+func (d totalsDraw) capacity() float64 {
+	return min(float64(d.rps), float64(d.slots)/d.takes.Seconds())
+}
+
+// load starts heavy or light traffic at a node.
+func (d totalsDraw) load(f *totalsFleet, n *nodetest.Node, heavy bool) (stop func()) {
+	open := 1
+	pause := 700 * time.Millisecond
+	if heavy {
+		open = int(d.capacity()*(d.takes.Seconds()+0.3)) + 2
+		pause = 50 * time.Millisecond
+	}
+	if d.route {
+		return f.callRoute(n, open, pause)
+	}
+	return f.submitJobs(n, f.api, min(open, int(d.capacity())), pause)
+}
+
+// TOTALS_SEEDS=100-149 plays other seeds.
+func TestGeneratedFleetsKeepATotal(t *testing.T) {
+	var first, last uint64
+	seeds := cmp.Or(os.Getenv("TOTALS_SEEDS"), "1-3")
+	if _, err := fmt.Sscanf(seeds, "%d-%d", &first, &last); err != nil || first > last {
+		t.Fatalf("TOTALS_SEEDS must be a range such as 100-149, got %q", seeds)
+	}
+	for seed := first; seed <= last; seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			r := rand.New(rand.NewPCG(seed, 0))
+			d := drawTotals(r)
+			playTotals(t, d.totalsPlan, func(t *testing.T, f *totalsFleet) { d.play(t, f, r) })
+		})
+	}
+}
+
+// play changes the load of all nodes at random, and then leaves one region busy.
+func (d totalsDraw) play(t *testing.T, f *totalsFleet, r *rand.Rand) {
+	f.respondAfter(d.takes)
+	for range 4 {
+		var stops []func()
+		for _, n := range f.nodes {
+			if kind := r.IntN(4); kind < 2 {
+				stops = append(stops, d.load(f, n, kind == 0))
+			}
+		}
+		time.Sleep(time.Duration(500+r.IntN(6000)) * time.Millisecond)
+		for _, stop := range stops {
+			stop()
+		}
+	}
+	f.Until(time.Minute, "the backlogs have ended", func() bool {
+		all := f.api.Requests()
+		return len(all) == 0 || time.Since(all[len(all)-1].At) > d.takes+time.Second
+	})
+	busy := f.in(totalsRegions[r.IntN(len(d.sizes))])
+	for _, i := range r.Perm(len(busy))[:1+r.IntN(len(busy))] {
+		d.load(f, busy[i], true)
+	}
+	share := f.rate(6*time.Second) / d.capacity()
+	most, open := mostInASecond(f.api.Requests()), f.api.MostOpen()
+	t.Logf("regions of %v, %s: the lone region got %.0f %%; at most %d a second and %d open",
+		d.sizes, strings.TrimSpace(d.file), 100*share, most, open)
+	if share < 0.85 {
+		t.Error("the lone busy region got less than 85 % of the limit")
+	}
+	if most > d.rps+len(f.nodes) || open > d.slots+len(f.nodes) {
+		t.Errorf("the target got more than its limit and a request for each of %d nodes", len(f.nodes))
+	}
+}
+
+func mostInASecond(requests []nodetest.Request) (most int) {
+	first := 0
+	for last, r := range requests {
+		for r.At.Sub(requests[first].At) >= time.Second {
+			first++
+		}
+		most = max(most, last-first+1)
+	}
+	return most
+}
