@@ -1,5 +1,5 @@
 # Canalis drops a job's max_retries, so the target's entry says how its jobs are delivered. See docs/guides/receive-webhooks.md.
-# The limits apply to each node separately.
+# The nodes form no cluster, so the limits apply to each.
 upstreams:
   target:9000:
     rps: 200

@@ -1,4 +1,4 @@
-# Replace the example with your targets. See docs/guides/pace.md.
+# Replace the example with your targets. The limits are totals for all pods. See docs/guides/pace.md.
 upstreams:
-  api.example.com: {rps: 30, max_concurrent: 12, shared: true}
+  api.example.com: {rps: 30, max_concurrent: 12}
 webhooks: {rps: 50, max_concurrent: 10}
