@@ -218,6 +218,7 @@ func (w *socketWiring) newSessionService(s *sockets.Store) (*sessions.Service, *
 	} else {
 		c.Finder = s.Valkey.Finder()
 		c.Catalog = s.Valkey
+		c.Enroll = s.Valkey.Enroll
 	}
 	var dial websocket.DialFunc
 	if w.peers.failover != nil {

@@ -236,11 +236,21 @@ func (s *Service) serveDirectory(r *http.Request, m directoryMessage) (response 
 // lister reads the lists that are due. One goroutine uses it.
 type lister struct {
 	*Service
-	due map[string]time.Time
+	due        map[string]time.Time
+	enrolledAt time.Time
 }
 
 // refresh returns this node's sessions that another place lists too.
 func (l *lister) refresh(ctx context.Context) (doubled []transcript.Key) {
+	if l.shared() && time.Since(l.enrolledAt) >= enrollInterval {
+		if !l.enroll(ctx) {
+			return nil
+		}
+		l.enrolledAt = time.Now()
+	}
+	if l.shared() && len(l.regionIDs()) == 0 {
+		return nil
+	}
 	reads := make(map[string]func() ([]uint64, error))
 	plan := func(place string, peers Peers, id string, searched *searcher) {
 		if _, silent := searched.silentSince(id); silent { // its list is read again when it returns
@@ -249,7 +259,7 @@ func (l *lister) refresh(ctx context.Context) (doubled []transcript.Key) {
 			reads[place] = func() ([]uint64, error) { return readList(ctx, peers, id, place != id) }
 		}
 	}
-	for _, region := range l.Regions.PeerIDs() {
+	for _, region := range l.regionIDs() {
 		plan(regionPlace(region), l.Regions, region, l.regions)
 	}
 	for _, id := range l.Members.PeerIDs() {
@@ -260,6 +270,15 @@ func (l *lister) refresh(ctx context.Context) (doubled []transcript.Key) {
 	began := time.Now()
 	lists, failed := exchange.AskAll(exchange.List{IDs: slices.Collect(maps.Keys(reads))},
 		func(place string) ([]uint64, error) { return reads[place]() })
+	if l.shared() && len(lists) > 0 { // a region enrolls before it has a list
+		if !l.enroll(ctx) {
+			return nil
+		}
+		separate := l.regionIDs()
+		maps.DeleteFunc(lists, func(place string, _ []uint64) bool {
+			return !slices.Contains(separate, strings.TrimPrefix(place, membership.RegionSeparator))
+		})
+	}
 	for _, place := range failed {
 		l.due[place] = time.Now().Add(listRetry)
 	}

@@ -1,6 +1,7 @@
 package sessions
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"time"
@@ -10,6 +11,38 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/websocket"
 )
+
+// enrollInterval is how often a node records in its Valkey that its region uses it.
+const enrollInterval = time.Minute
+
+// regionIDs returns the other regions that have a store of their own. One that runs without renewing its enrollment has
+// moved to another Valkey.
+func (s *Service) regionIDs() []string {
+	ids, enrolled := s.Regions.PeerIDs(), s.enrolled.Load()
+	if enrolled == nil {
+		return ids
+	}
+	return slices.DeleteFunc(ids, func(region string) bool {
+		recently, ever := (*enrolled)[region]
+		return recently || ever && s.Regions.SocketPeer(region) == nil
+	})
+}
+
+// enroll updates what regionIDs returns, and reports whether Valkey has responded.
+func (s *Service) enroll(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, regionTimeout)
+	defer cancel()
+	times, err := s.Enroll(ctx, s.Region)
+	if err != nil {
+		return false
+	}
+	enrolled := make(map[string]bool)
+	for region, at := range times {
+		enrolled[region] = time.Since(at) < 3*enrollInterval
+	}
+	s.enrolled.Store(&enrolled)
+	return true
+}
 
 // OtherRegions implements Regions.
 type OtherRegions struct {

@@ -169,9 +169,6 @@ func (s *Service) routeUnfound(h handshake, members, regions answers) (route, er
 		return a.Records && (a.Current || !h.needsCurrent) || fate == unsure && s.mayBeHome(a) && !a.Records
 	}), h.session)
 	absent := slices.Concat(members.where(answer.mayHideTranscripts), regions.where(answer.mayHideTranscripts))
-	if s.shared() && fate < unsure { // the other regions may well use the same store
-		absent = nil
-	}
 	switch drainedTo := s.Regions.DrainedTo(); {
 	case h.epoch != 0 && h.atSite && len(members.where(answer.hasJustFailed)) > 0:
 		return route{}, errJustFailed

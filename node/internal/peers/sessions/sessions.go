@@ -9,7 +9,8 @@
 // have (directory.go), so that it can tell a new session from one whose node is dead. If a session has two transcripts
 // all the same, as after a partition, its appended events are copied between them (split.go).
 //
-// In Valkey, a region's members share their transcripts. Those never move, and only the other regions are searched.
+// In Valkey, a region's members share their transcripts. Those never move, and only the regions with another
+// Valkey are searched (regions.go).
 package sessions
 
 import (
@@ -35,6 +36,8 @@ type Config struct {
 	Store   transcriptmove.Store
 	Finder  transcriptmove.Finder
 	Catalog transcript.Catalog
+	// Enroll is valkeylog.Store.Enroll. It is set if Store is nil.
+	Enroll func(ctx context.Context, region string) (map[string]time.Time, error)
 	// ApplyHere makes a change in this node's store.
 	ApplyHere func(context.Context, websocket.Change) (websocket.Applied, error)
 	// Members and Regions are Alone for a node that has none.
@@ -59,6 +62,7 @@ type Service struct {
 	directory            directory
 	intents              intents
 	recent               recentRoutes
+	enrolled             atomic.Pointer[map[string]bool] // whether a region has used this store recently, if it ever has
 	stopping             atomic.Bool
 	// receiving is held for reading while parts are stored, so that a node that is being emptied can wait for the last ones.
 	receiving sync.RWMutex
@@ -73,9 +77,9 @@ func New(c Config) *Service {
 	s := &Service{Config: c, moving: make(chan struct{}, 1)}
 	s.left.Store(-1)
 	s.members = newSearcher(memberTimeout, s.memberIDs, s.askMember)
-	s.regions = newSearcher(regionTimeout, s.Regions.PeerIDs, s.askRegion)
+	s.regions = newSearcher(regionTimeout, s.regionIDs, s.askRegion)
 	s.toMembers = newSearcher(memberTimeout, s.Members.PeerIDs, s.announceToMember)
-	s.toRegions = newSearcher(regionTimeout, s.Regions.PeerIDs, s.announceToRegion)
+	s.toRegions = newSearcher(regionTimeout, s.regionIDs, s.announceToRegion)
 	s.intents.rank = 1 + rand.Uint64N(math.MaxInt64)
 	return s
 }

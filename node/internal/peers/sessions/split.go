@@ -28,7 +28,9 @@ type counterpart struct {
 func (s *Service) keepDirectory(ctx context.Context) {
 	lists := &lister{Service: s, due: make(map[string]time.Time)}
 	splits := make(map[transcript.Key]split)
-	lists.listOwn(ctx)
+	if !s.shared() {
+		lists.listOwn(ctx)
+	}
 	for range ctxtime.Rounds(ctx, tick) {
 		for _, key := range lists.refresh(ctx) {
 			if splits[key] == nil {
@@ -36,18 +38,14 @@ func (s *Service) keepDirectory(ctx context.Context) {
 			}
 		}
 		for keys := range slices.Chunk(slices.Collect(maps.Keys(splits)), maxKeys) {
-			if !s.mend(ctx, keys, splits) {
-				clear(splits)
-				break
-			}
+			s.mend(ctx, keys, splits)
 		}
 	}
 }
 
 // mend copies the events that servers and jobs have appended here to a session's other transcripts: to those of other
-// regions, and to a member's that clients will get or have open. Their IDs keep them from being recorded twice. It
-// returns false if another region turns out to have the same store.
-func (s *Service) mend(ctx context.Context, keys []transcript.Key, splits map[transcript.Key]split) bool {
+// regions, and to a member's that clients will get or have open. Their IDs keep them from being recorded twice.
+func (s *Service) mend(ctx context.Context, keys []transcript.Key, splits map[transcript.Key]split) {
 	members, regions := s.searchMembers(keys...), s.regions.search(keys...)
 	absent := len(members.where(answer.mayHideTranscripts))+len(regions.where(answer.mayHideTranscripts)) > 0
 	for _, key := range keys {
@@ -64,15 +62,11 @@ func (s *Service) mend(ctx context.Context, keys []transcript.Key, splits map[tr
 			continue
 		}
 		for _, c := range others {
-			if s.shared() && c.Epoch == own.Epoch {
-				return false
-			}
 			if other := (counterpart{c.route, c.Epoch}); c.region != "" || c.Epoch >= own.Epoch || c.InUse {
 				splits[key][other] = s.copyAppended(ctx, own, splits[key][other], c.route)
 			}
 		}
 	}
-	return true
 }
 
 // copyAppended copies the appended events that follow a position, and returns how far it has come.

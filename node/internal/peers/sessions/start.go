@@ -76,9 +76,6 @@ func (all *intents) rival(key transcript.Key, searches ...answers) (lowest uint6
 // route is unfound, no other node starts the session meanwhile.
 func (s *Service) withRoute(ctx context.Context, h handshake, use func(route) error) error {
 	key := transcript.KeyOf(h.session)
-	if s.shared() && s.isHere(ctx, key, h) {
-		return use(route{member: s.NodeID})
-	}
 	if err := s.Members.Settled(); err != nil && !s.shared() {
 		return err
 	}
@@ -90,6 +87,9 @@ func (s *Service) withRoute(ctx context.Context, h handshake, use func(route) er
 	defer intend(0)
 	deadline, yields := time.Now().Add(moveWait), false
 	for {
+		if s.shared() && s.isHere(ctx, key, h) {
+			return use(route{member: s.NodeID})
+		}
 		if h.starts && !yields {
 			intend(1)
 		}
@@ -118,8 +118,12 @@ func (s *Service) withRoute(ctx context.Context, h handshake, use func(route) er
 	}
 }
 
-// isHere reports whether the members' shared store has a session. A store that fails counts too: it reports that itself.
+// isHere reports whether the members' shared store has a session. So it does if there is no other store, or if it
+// fails, which the caller will then notice.
 func (s *Service) isHere(ctx context.Context, key transcript.Key, h handshake) bool {
+	if len(s.regionIDs()) == 0 {
+		return true
+	}
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
 	found, err := s.Finder.Find(ctx, []transcript.Key{key})
