@@ -88,7 +88,7 @@ var endpoints = []struct {
 		"POST /jobs", "POST /jobs/batch", "POST /proxy", "GET /jobs/{id}", "GET /jobs/{id}/response",
 		"GET /jobs/{id}/stream", "POST /jobs/{id}/cancel", "POST /jobs/{id}/redrive", "DELETE /jobs/{id}",
 		"POST /jobs/{id}/webhook/cancel", "POST /jobs/{id}/webhook/redrive", "GET /results", "GET /results/call",
-		"GET /cluster/owner", "GET /websocket", "/via/", "/v1/", "POST /mcp", "POST /{$}",
+		"GET /cluster/owner", "GET /websocket", "POST /websocket/messages", "/via/", "/v1/", "POST /mcp", "POST /{$}",
 	}},
 	// Without a user_id, these cover all users.
 	{usersAndOperators, []string{
@@ -104,6 +104,7 @@ var endpoints = []struct {
 	// A backup needs an admin token even on a node without tokens, which its handler checks.
 	{operators, []string{
 		"GET /backup", "GET /traffic", "POST /reload", "POST /fleet/reload", "DELETE /websocket/transcript",
+		"DELETE /websocket/sessions",
 		"POST /pools/{pool}/members", "DELETE /pools/{pool}/members/{member}", "POST /targets/{host}/pause",
 		"POST /targets/{host}/resume", "PUT /targets/{host}/limits", "POST /cluster/forget/{node}",
 		"POST /cluster/held/adopt", "POST /cluster/held/drop", "POST /cluster/takeover/{node}",
@@ -137,6 +138,7 @@ var endpoints = []struct {
 		"POST /internal/regions/takeover", "POST /internal/regions/user-loads", "POST /internal/revocations",
 		"POST /internal/streams/{id}/cancel", "POST /internal/targets/override", "POST /internal/transcripts/move",
 		"POST /internal/transcripts/search", "POST /internal/websocket/delete", "POST /internal/websocket/sessions",
+		"POST /internal/transcripts/change", "POST /internal/transcripts/directory", "POST /internal/websocket/user",
 	}},
 }
 

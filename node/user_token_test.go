@@ -80,7 +80,8 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 		"GET /files":                {"GET /files?user_id=bob", "", 403, otherUser},
 		"/v1/":                      {"POST /v1/messages", "", 404, "base URL"},
 		"/via/":                     {"GET /via/unknown/", "", 403, otherUser},
-		"GET /websocket":            {"GET /websocket?key=00", "", 403, "by session_id"},
+		"GET /websocket":            {"GET /websocket?session_id=%zz", "", 403, "well-formed"}, // the token check adds the prefix
+		"POST /websocket/messages":  {"POST /websocket/messages?session_id=s&user_id=bob", "", 403, otherUser},
 		"GET /websocket/transcript": {"GET /websocket/transcript?key=00", "", 403, "by session_id"},
 		"GET /websocket/sessions":   {"GET /websocket/sessions", "", 200, `"sessions":[]`},
 		"POST /mcp":                 {"POST /mcp", mcpCall("aquifer_cancel_job", `{"job_id": "`+id+`"}`), 200, "job not found"},

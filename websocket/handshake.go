@@ -109,20 +109,25 @@ func (s *Server) start(w http.ResponseWriter, r *http.Request, q request, sess *
 			return false, unavailable(storeFailure)
 		}
 	}
-	return s.upgrade(w, r, q, sess, state, after, until)
+	return s.upgrade(w, r, q, sess, replay{state, after, until})
 }
 
-// upgrade takes a slot, completes the handshake and starts the session. until is the end of the request's window.
+// replay is what a socket starts with. until is the end of its window, if it has one.
+type replay struct {
+	state        transcript.State
+	after, until protocol.Cursor
+}
+
+// upgrade takes a slot, completes the handshake and starts the session.
 func (s *Server) upgrade(
-	w http.ResponseWriter, r *http.Request, q request, sess *session.Session, state transcript.State,
-	after, until protocol.Cursor,
+	w http.ResponseWriter, r *http.Request, q request, sess *session.Session, from replay,
 ) (started bool, _ *rejection) {
 	place, rejected := s.reserve(q, sess.FollowsOnly())
 	if rejected != nil {
 		return false, rejected
 	}
 	var ticket *scheduler.Ticket
-	if sess.NeedsTicket(state) && !q.readsOnly() {
+	if sess.NeedsTicket(from.state) && !q.readsOnly() {
 		if ticket = s.shared.Scheduler.TryJoin(q.upstream.Host); ticket == nil {
 			s.release(place)
 			return false, s.tooManyWaiting()
@@ -142,11 +147,11 @@ func (s *Server) upgrade(
 	done := func() { s.release(place) }
 	switch {
 	case q.window.until != nil:
-		sess.StartReading(client, after, until, state, done)
+		sess.StartReading(client, from.after, from.until, from.state, done)
 	case q.inbox:
-		sess.StartReading(client, after, protocol.Cursor{}, state, done)
+		sess.StartReading(client, from.after, protocol.Cursor{}, from.state, done)
 	default:
-		sess.Start(client, after, state, ticket, done)
+		sess.Start(client, from.after, from.state, ticket, done)
 	}
 	s.occupy(place, sess)
 	return true, nil

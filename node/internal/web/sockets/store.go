@@ -62,16 +62,20 @@ func (s *Store) Room() (records, room bool) {
 	return records, records && (share == 0 || used < share-share/10)
 }
 
-// LastExpiry returns when the last transcript on a disk expires at the latest, in Unix ms. It returns 0 if there is none.
-// longest stands for the retention of a store without one.
-func (s *Store) LastExpiry(ctx context.Context, longest time.Duration) int64 {
+// LastExpiry returns when the last transcript on a disk expires, in Unix ms. It returns 0 if there is none. If it cannot
+// read them all, it assumes one that stays for the TTL, or for longest if that is more.
+func (s *Store) LastExpiry(ctx context.Context, longest time.Duration) (last int64) {
+	const pageSize = 256
 	for cursor := ""; ; {
-		page, next, err := s.Disk.List(ctx, cursor, 1)
-		if len(page) > 0 || err != nil {
-			return time.Now().Add(cmp.Or(s.Disk.TTL(), longest)).UnixMilli()
+		page, next, err := s.Disk.List(ctx, cursor, pageSize)
+		if err != nil {
+			return max(last, time.Now().Add(max(s.Disk.TTL(), longest)).UnixMilli())
+		}
+		for i := range page {
+			last = max(last, page[i].Expires.UnixMilli())
 		}
 		if cursor = next; cursor == "" {
-			return 0
+			return last
 		}
 	}
 }

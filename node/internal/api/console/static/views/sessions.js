@@ -31,10 +31,14 @@ export async function loadSessions(cursor) {
 const rowKey = (session) => `${session.key} ${session.epoch}`;
 
 /** Names a session by its ID, or by its key if the store does not have the ID. */
-export const sessionName = (session) => (session.session_id ? visible(session.session_id) : `Key ${session.key.slice(0, 12)}…`);
+export function sessionName({ key, session_id: id, route, user_id: user }) {
+  if (route) return visible(`${id} of ${user} at ${route}`);
+  return id ? visible(id) : `Key ${key.slice(0, 12)}…`;
+}
 
 /** Links to the messages after a cursor. A user token cannot select a session by its key. */
-export const sessionHref = ({ key, session_id: id }, after) => href(`websockets/${key}`, { session_id: id?.startsWith("user:") && id, after });
+export const sessionHref = ({ key, session_id, user_id, route, host }, after) =>
+  href(`websockets/${key}`, { session_id: user_id && session_id, user_id, route, host, after });
 
 export function sessionList({ sessions, cursor, unreachable, loadedAt, error }, parameters, now) {
   if (error?.status === 403) return empty("Sessions are hidden", "Listing sessions and reading their messages needs an admin token.");

@@ -14,10 +14,10 @@ const usualTypes = new Map([["command", "info"], ["ack", "neutral"], ["event", "
 export const title = "WebSocket session";
 
 /** The route's ID is the session's key. With the parameter session_id, it is ignored. */
-export async function load({ id, parameters: { session_id, after } }) {
+export async function load({ id, parameters: { session_id, user_id, route, host, after } }) {
   let text;
   try {
-    text = await getText("websocket/transcript", { session_id, key: !session_id && id, after, limit: pageSize });
+    text = await getText("websocket/transcript", { session_id, user_id, route, host, key: !session_id && id, after, limit: pageSize });
   } catch (error) {
     if (![400, 403, 404, 409].includes(error.status)) throw error;
     return { error };
