@@ -72,6 +72,9 @@ func submissionOf(r *job.Request) client.Submission {
 		WebhookURL: r.WebhookURL, WebhookMaxRetries: r.WebhookMaxRetries, ExecuteBefore: r.ExecuteBefore, Cost: r.Cost,
 		ExecuteAfter: r.ExecuteAfter, DelayMS: r.DelayMS, StreamResponse: r.StreamResponse, OrderKey: r.OrderKey,
 	}
+	if r.ToSession() {
+		s.WebhookURL = r.ShownWebhookURL() // a node rejects the stored form
+	}
 	if r.Priority != job.PriorityNormal {
 		s.Priority = r.Priority.String()
 	}

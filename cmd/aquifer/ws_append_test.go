@@ -56,3 +56,16 @@ func TestDeletionSaysWhatItHasLeft(t *testing.T) {
 		}
 	}
 }
+
+func TestJobInJSONKeepsItsWebhookURL(t *testing.T) {
+	for _, want := range []string{"session:chat%2042?route=chat", "https://app.example.com/hook?token=secret"} {
+		r, err := readRequest(strings.NewReader(
+			`{"user_id":"ada","idempotent_key":"k","method":"GET","url":"http://api.test","webhook_url":"` + want + `"}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := submissionOf(r).WebhookURL; got != want {
+			t.Errorf("the command submits the webhook %s, want %s", got, want)
+		}
+	}
+}

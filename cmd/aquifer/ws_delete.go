@@ -44,7 +44,7 @@ func (c *wsDeleteCommand) deleteOfUser(p *process, node *client.Client, user str
 // noteUncovered reports what a deletion has left, and the command that finds it.
 func noteUncovered(w io.Writer, done client.SessionDeletion, user string) {
 	if n := done.Unattributed; n > 0 {
-		fmt.Fprintf(w, "kept %s whose user is unknown; see aquifer ws list --fleet\n", plural(n, "session"))
+		fmt.Fprintf(w, "kept %s whose user is unknown; see aquifer ws list in each region\n", plural(n, "session"))
 	}
 	if n := done.PendingJobs; n > 0 {
 		fmt.Fprintf(w, "%s will still write to a session; see aquifer job list --fleet --user %s, and delete again later\n",

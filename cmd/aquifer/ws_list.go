@@ -14,7 +14,7 @@ type wsListCommand struct {
 	User   nonEmpty `once:"" placeholder:"ID" help:"Only this user's sessions."`
 	Node   bool     `xor:"scope" help:"Only sessions of the node at --server."`
 	Region bool     `xor:"scope" help:"The sessions of every node of its region. This is the default."`
-	Fleet  bool     `xor:"scope" help:"The sessions of every node of every region."`
+	Fleet  bool     `xor:"scope" help:"With --user, the sessions of every node of every region."`
 	JSON   bool     `name:"json" help:"Print each session as a line of JSON."`
 	nodeFlags
 }

@@ -39,7 +39,7 @@ paths:
       operationId: listWebSocketSessions
       tags: [protocols]
       summary: List the WebSocket sessions that have a transcript
-      description: The list has no useful order. With Valkey, a session can appear twice.
+      description: The list has no useful order. The scope `fleet` needs a user. With Valkey, a session can appear twice.
       security: &admin
         - bearerToken: [admin]
         - headerToken: [admin]
