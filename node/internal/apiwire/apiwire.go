@@ -132,7 +132,7 @@ type Target struct {
 	State         string      `json:"state"` // running or paused
 	RPS           Limit       `json:"rps"`
 	MaxConcurrent Limit       `json:"max_concurrent"`
-	Shared        *Shared     `json:"shared,omitempty"`      // cluster-wide limits; nil if the configured limits are per node
+	Shared        *Shared     `json:"shared,omitempty"`      // the totals; nil if the configured limits are per node
 	CostBudget    *CostBudget `json:"cost_budget,omitempty"` // nil if the target has no cost_per_minute
 	LearnLimits   bool        `json:"learn_limits,omitempty"`
 	DelayedKeys   int         `json:"delayed_keys,omitempty"`  // API keys whose learned limits or starting pace delay a job
@@ -172,7 +172,7 @@ type CostBudget struct {
 	WaitUntil int64   `json:"wait_until,omitempty"` // when the budget allows the next job; absent if a job may start now
 }
 
-// Shared holds a target's cluster-wide limits from the configuration file.
+// Shared holds a target's totals from the configuration file. A limit that applies to each node is 0.
 type Shared struct {
 	Nodes         int     `json:"nodes"`             // nodes that share the limits equally; 0 if not known yet
 	Regions       int     `json:"regions,omitempty"` // regions with an equal part, if there are several

@@ -63,7 +63,7 @@ func (d totalsDraw) load(f *totalsFleet, n *nodetest.Node, heavy bool) (stop fun
 // TOTALS_SEEDS=100-149 plays other seeds.
 func TestGeneratedFleetsKeepATotal(t *testing.T) {
 	var first, last uint64
-	seeds := cmp.Or(os.Getenv("TOTALS_SEEDS"), "1-3")
+	seeds := cmp.Or(os.Getenv("TOTALS_SEEDS"), "1-3") //nolint:forbidigo // a setting of this test, not of a node
 	if _, err := fmt.Sscanf(seeds, "%d-%d", &first, &last); err != nil || first > last {
 		t.Fatalf("TOTALS_SEEDS must be a range such as 100-149, got %q", seeds)
 	}
