@@ -176,7 +176,7 @@ func TestViaSendsNoHopToANodeThatReportsNoLoad(t *testing.T) {
 		isCall := func(r nodetest.Request) bool {
 			return !slices.Contains([]string{
 				"/ready", "/internal/cluster/usage", "/internal/cluster/census", "/internal/cluster/known-hosts", "/internal/regions/status",
-				"/internal/regions/totals",
+				"/internal/transcripts/directory",
 			}, r.Path)
 		}
 		if got := older.Requests(); len(got) == 0 || slices.ContainsFunc(got, isCall) {
