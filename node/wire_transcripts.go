@@ -36,7 +36,7 @@ func (w *socketWiring) addTranscriptRoutes(s transcript.Store, onDisk bool, serv
 	w.jobs.hookRunner.Deliverer.Sessions = webhook.Sessions{
 		MaxBytes: int(maxBytes) - eventOverhead,
 		Append: func(ctx context.Context, s job.Snapshot, payload []byte) error {
-			_, err := reader.Append(ctx, s.Job.Request.Session(), websocket.Change{
+			_, err := server.ApplyAt(ctx, s.Job.Request.Session(), websocket.Change{
 				MessageID: protocol.PrefixJob + s.Job.ID.String(), Payload: payload, KeepUntil: s.State.ExpiresAt,
 			})
 			return err

@@ -20,20 +20,28 @@ type Change struct {
 	Payload   []byte `cbor:"3,keyasint,omitempty"`
 	// KeepUntil is transcript.Batch.KeepUntil.
 	KeepUntil int64 `cbor:"4,keyasint,omitempty"`
-	// Host becomes that of a site's session, unless it has one.
+	// Host becomes that of a site's session, unless it has one. A session of another host does not get the event.
 	Host string `cbor:"5,keyasint,omitempty"`
 	// Starts means that no node has the transcript, and Lost that one had it. The new one then begins with a marker.
 	Starts bool `cbor:"6,keyasint,omitempty"`
 	Lost   bool `cbor:"7,keyasint,omitempty"`
+	// Split means that the sender has a transcript of the session too.
+	Split bool `cbor:"8,keyasint,omitempty"`
+	// Retires takes the transcript from its host, which then uses one of its own. Applied.Host gets RetiredPrefix.
+	Retires bool `cbor:"9,keyasint,omitempty"`
 }
+
+// RetiredPrefix is in no host's name.
+const RetiredPrefix = " "
 
 // Writes reports whether the change does more than look.
 func (c *Change) Writes() bool { return c.MessageID != "" || c.Host != "" || c.Starts }
 
 // Applied is the result of a Change.
 type Applied struct {
-	Exists bool   `cbor:"1,keyasint,omitempty"`
-	Host   string `cbor:"2,keyasint,omitempty"`
+	// Epoch is that of the transcript, or 0 if there is none.
+	Epoch uint64 `cbor:"1,keyasint,omitempty"`
+	Host  string `cbor:"2,keyasint,omitempty"`
 	// StreamID is that of the event. Duplicate means that an earlier change has recorded it.
 	StreamID  protocol.Cursor `cbor:"3,keyasint,omitzero"`
 	Duplicate bool            `cbor:"4,keyasint,omitempty"`
@@ -66,10 +74,10 @@ func (s *Server) ApplyHere(ctx context.Context, c Change) (done Applied, _ error
 		}
 	}
 	err := s.shared.Live.For(c.Session).Do(ctx, func(ctx context.Context) (err error) {
-		if c.MessageID == "" || c.Lost {
+		if c.MessageID == "" || c.Lost || c.Host != "" {
 			done, err = s.prepare(ctx, c)
 		}
-		if c.MessageID != "" && err == nil {
+		if c.MessageID != "" && err == nil && (c.Host == "" || c.Host == done.Host) {
 			done, err = s.append(ctx, c)
 		}
 		return err
@@ -89,15 +97,18 @@ func (s *Server) ApplyHere(ctx context.Context, c Change) (done Applied, _ error
 func (s *Server) prepare(ctx context.Context, c Change) (Applied, error) {
 	if !c.Writes() {
 		page, err := s.cfg.Store.Read(ctx, c.Session, protocol.Cursor{}, 1)
-		return Applied{Exists: page.Epoch != 0, Host: session.HostOf(page.Connections)}, err
+		return Applied{Epoch: page.Epoch, Host: session.HostOf(page.Connections)}, err
 	}
 	for {
 		state, err := s.cfg.Store.Open(ctx, c.Session)
-		done := Applied{Exists: true, Host: session.HostOf(state.Connections)}
+		done := Applied{Epoch: state.Epoch, Host: session.HostOf(state.Connections)}
 		b := transcript.Batch{Swap: &transcript.Swap{Old: state.Connections, New: state.Connections}}
 		if done.Host == "" && c.Host != "" {
 			done.Host = c.Host
 			b.Swap.New = session.WithHost(state.Connections, c.Host)
+		}
+		if c.Retires && done.Host == c.Host {
+			b.Swap.New = session.WithHost(state.Connections, RetiredPrefix+c.Host)
 		}
 		if c.Lost && state.Newest == 0 {
 			why := protocol.Envelope{Reason: protocol.ReasonTranscriptLost}
@@ -126,5 +137,6 @@ func (s *Server) append(ctx context.Context, c Change) (Applied, error) {
 	if !outcome.Duplicate {
 		s.appends.Inc()
 	}
-	return Applied{Exists: true, StreamID: receipt.StreamID(receipt.At(outcome.Seq)), Duplicate: outcome.Duplicate}, nil
+	at := receipt.StreamID(receipt.At(outcome.Seq))
+	return Applied{Epoch: at.Epoch, Host: c.Host, StreamID: at, Duplicate: outcome.Duplicate}, nil
 }

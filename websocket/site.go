@@ -85,7 +85,7 @@ func (s *Server) target(r *http.Request, q request) session.Target {
 	t.Site = session.Site{
 		Dialer: dialer, Visitor: q.site.Visitor, Transcripts: q.site.Transcripts, LoginEnded: q.site.LoginEnded,
 		Named: q.site.named, OneConnection: q.site.oneConnection && !q.readsOnly(), Commands: q.site.commands,
-		Confirms: q.site.confirms && !q.resumes(), URL: q.site.Target,
+		Confirms: q.site.confirms && !q.resumes(), URL: q.site.Target, Host: q.site.HostName,
 	}
 	return t
 }
@@ -123,6 +123,9 @@ func (s *Server) openSite(w http.ResponseWriter, r *http.Request, q *request, se
 		return transcript.State{}, nil, err
 	}
 	state, err := s.open(r.Context(), q)
+	if sess.IsOfOtherHost(state.Connections) {
+		return state, unavailable("the session of this host has changed meanwhile"), nil
+	}
 	return state, nil, err
 }
 

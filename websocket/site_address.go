@@ -18,6 +18,8 @@ import (
 // A route does not list its hosts. So the first host that uses a session takes the ID without a host, where a server
 // that names none also writes. Any other host gets a transcript of its own. claim makes the address's host the first,
 // if there is none yet. It is for nodes, and other programs cannot use it.
+//
+// After a partition, two hosts may each have such a first transcript. So every use of one checks its host again.
 func (s *Server) Locate(ctx context.Context, a sitesession.Address, claim bool) (string, error) {
 	own, host := a.ID(), sitesession.HostName(a.Host)
 	a.Host = ""
@@ -35,7 +37,7 @@ func (s *Server) Locate(ctx context.Context, a sitesession.Address, claim bool) 
 	})
 	found, err := s.Apply(ctx, Change{Session: first})
 	if err == nil && found.Host == "" {
-		if err := looking.Wait(); err != nil || separate.Exists {
+		if err := looking.Wait(); err != nil || separate.Epoch != 0 {
 			return own, err
 		}
 		if !claim {
@@ -47,6 +49,22 @@ func (s *Server) Locate(ctx context.Context, a sitesession.Address, claim bool) 
 		return first, err
 	}
 	return own, err
+}
+
+// ApplyAt is Apply for the session at an address. It is for nodes too.
+func (s *Server) ApplyAt(ctx context.Context, a sitesession.Address, c Change) (_ Applied, err error) {
+	if c.Session, err = s.Locate(ctx, a, true); err != nil {
+		return Applied{}, err
+	}
+	if c.Session != a.ID() {
+		c.Host = sitesession.HostName(a.Host)
+		if done, err := s.Apply(ctx, c); err != nil || done.Host == c.Host {
+			return done, err
+		}
+		c.Session = a.ID()
+		c.Host = ""
+	}
+	return s.Apply(ctx, c)
 }
 
 // locateSite gives a user's handshake at a session_path the transcript of its address.
@@ -63,6 +81,7 @@ func (s *Server) locateSite(r *http.Request, q *request) *rejection {
 	case err == nil:
 		q.session = id
 		q.site.ID = id
+		q.site.HostName = sitesession.HostName(q.site.Address.Host)
 	case q.relay && !q.resumes(): // the page gets no history, but works
 		q.storeUnusable = true
 	default:

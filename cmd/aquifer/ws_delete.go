@@ -17,7 +17,7 @@ type wsDeleteCommand struct {
 }
 
 func (c *wsDeleteCommand) Run(p *process, node *client.Client) error {
-	if user := c.Which.Name.User; user != "" && c.Which.Key == "" && c.Which.Name == (sessionFlags{User: user}) {
+	if user := c.Which.Name.User; user != "" && c.Which.Key == "" && c.Which.Name == (sessionFlags{User: user, Host: c.Which.Name.Host}) {
 		return c.deleteOfUser(p, node, string(user))
 	}
 	query, err := c.Which.query()
@@ -32,7 +32,8 @@ func (c *wsDeleteCommand) Run(p *process, node *client.Client) error {
 }
 
 func (c *wsDeleteCommand) deleteOfUser(p *process, node *client.Client, user string) error {
-	done, err := node.DeleteSessions(context.Background(), client.SessionQuery{UserID: user, Scope: c.Which.scope()})
+	query := client.SessionQuery{UserID: user, Host: string(c.Which.Name.Host), Scope: c.Which.scope()}
+	done, err := node.DeleteSessions(context.Background(), query)
 	if err != nil {
 		return c.explain(err)
 	}
@@ -62,6 +63,7 @@ func (*wsDeleteCommand) examples() string {
   aquifer ws delete --user ada
 
 The last example deletes all of a user's sessions, and says what it could not cover.
+Add --host if the user's ID is in use at several hosts of a route.
 A client that resumes gets a replay gap. A connected session goes on, and its later messages are recorded.
 `
 }

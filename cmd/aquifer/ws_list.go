@@ -34,9 +34,9 @@ func (c *wsListCommand) Run(p *process, node *client.Client) error {
 			continue
 		case none:
 			none = false
-			fmt.Fprintln(w, "SESSION\tUSER\tROUTE\tHOST\tNODE\tRECORDS\tUPDATED\tKEY") // tabwriter buffers until Flush
+			fmt.Fprintln(w, "SESSION\tUSER\tROUTE\tHOST\tREGION\tNODE\tRECORDS\tUPDATED\tKEY") // tabwriter buffers until Flush
 		}
-		for _, cell := range []string{s.SessionID, s.UserID, s.Route, s.Host, s.Node} {
+		for _, cell := range []string{s.SessionID, s.UserID, s.Route, s.Host, s.Region, s.Node} {
 			fmt.Fprint(w, printable(cmp.Or(cell, "-")), "\t")
 		}
 		fmt.Fprintf(w, "%d\t%s\t%s\n", s.Records, formatDate(s.UpdatedAt), printable(s.Key))

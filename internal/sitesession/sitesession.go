@@ -74,8 +74,8 @@ type Site struct {
 	Login    Login
 	// Address is that of a named session at the route's session_path, and otherwise zero. It has no User for a guest.
 	Address Address
-	// ID is that of the transcript, once the first node has located the Address.
-	ID string
+	// ID is that of the transcript, and HostName that of the Address, once the first node has located it.
+	ID, HostName string
 	// Inbox means that the session has no backend.
 	Inbox bool
 	// Visitor is whose share of the limits the session takes. Unlike a cookie, a client cannot choose it.
@@ -122,6 +122,7 @@ func (s *Site) PeerHeader() http.Header {
 	}
 	if s.ID != "" {
 		fields.Set("id", s.ID)
+		fields.Set("host", s.HostName)
 		fields.Del("route") // v0.12.0 then rejects the handshake, instead of opening another transcript
 	}
 	if s.Inbox {
@@ -144,7 +145,7 @@ func FromPeer(h http.Header) *Site {
 		Route: cmp.Or(fields.Get("route"), AddressOf(fields.Get("id")).Route),
 		Scope: fields.Get("scope"), HasLogin: fields.Has("login"), Visitor: fields.Get("visitor"),
 		Target: fields.Get("target"), Login: Login{Path: fields.Get("login_path"), Field: fields.Get("login_field"), User: fields.Get("user")},
-		ID: fields.Get("id"), Inbox: fields.Has("inbox"),
+		ID: fields.Get("id"), HostName: fields.Get("host"), Inbox: fields.Has("inbox"),
 	}
 }
 

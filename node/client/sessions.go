@@ -74,11 +74,13 @@ type Session struct {
 // SessionQuery selects sessions. An empty Scope is the region for a list, and the fleet for a deletion.
 type SessionQuery struct {
 	UserID string
-	Scope  string
+	// Host selects only the user's sessions at that site. A deletion needs it if a route has them at several hosts.
+	Host  string
+	Scope string
 }
 
 func (q SessionQuery) request(method string) request {
-	query := queryOf(map[string]string{"user_id": q.UserID, "scope": q.Scope})
+	query := queryOf(map[string]string{"user_id": q.UserID, "host": q.Host, "scope": q.Scope})
 	return request{method: method, path: "/websocket/sessions", query: query}
 }
 

@@ -135,7 +135,7 @@ func (c *client) catchUp() bool {
 		c.recorder.Fail(err)
 		return false
 	}
-	if c.tracker.EndIfReplaced(page.Connections) || c.endIfOtherHost(page.Connections) {
+	if c.tracker.EndIfReplaced(page.Connections) {
 		return false
 	}
 	c.largePages = sizeOf(page.Entries) > budget.FreeBytes

@@ -150,8 +150,11 @@ func (b *backend) acceptIfKept(conn *socket.Conn) {
 // EndIfReplaced ends the session if a stored state excludes this socket, and reports whether it did. A client that has
 // lost to accepted credentials must not reconnect, or the two would replace each other forever.
 func (t *tracker) EndIfReplaced(stored string) bool {
-	if t.atSite() || stored == t.stored {
+	if stored == t.stored {
 		return false
+	}
+	if t.atSite() {
+		return t.endIfOtherHost(stored)
 	}
 	c := decodeConnections(stored)
 	switch {

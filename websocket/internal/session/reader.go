@@ -68,18 +68,23 @@ func (c *client) EndAtReplay() {
 	c.StartDelivery()
 }
 
-// endIfOtherHost ends the socket if its transcript has been deleted, and another host has begun a new one. It reports
-// whether it did. The client's next handshake finds the session of its own host.
-func (c *client) endIfOtherHost(stored string) bool {
-	own := c.tracker.Current().Host
-	if own == "" || !c.tracker.Differs(stored) {
+// IsOfOtherHost reports whether a transcript's Connections name another host than the socket's.
+func (e *env) IsOfOtherHost(stored string) bool {
+	if e.site.Host == "" {
 		return false
 	}
-	if host := HostOf(stored); host == "" || host == own {
-		return false
+	host := HostOf(stored)
+	return host != "" && host != e.site.Host
+}
+
+// endIfOtherHost ends the socket if its transcript is no longer that of its host, and reports whether it did. The
+// client's next handshake finds the right one.
+func (t *tracker) endIfOtherHost(stored string) bool {
+	ends := t.IsOfOtherHost(stored)
+	if ends {
+		t.recorder.Stop(tryAgain(protocol.ReasonReplayGap))
 	}
-	c.recorder.Stop(tryAgain(protocol.ReasonReplayGap))
-	return true
+	return ends
 }
 
 // HostOf returns the host that a transcript's Connections name, or "".

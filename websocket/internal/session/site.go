@@ -34,6 +34,8 @@ type Site struct {
 	Confirms bool
 	// URL is the path and the query of the backend's handshake.
 	URL string
+	// Host is the site's, at its session_path.
+	Host string
 	// LoginEnded checks the headers of this socket again. It is called only after another socket's Join.
 	LoginEnded func(context.Context) (bool, error)
 }

@@ -1,7 +1,6 @@
 package transcripts
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -21,14 +20,6 @@ type appended struct {
 	Duplicate bool            `json:"duplicate,omitzero"`
 }
 
-// Append adds a change's event to the session at an address. Its errors are those of websocket.Server.Apply.
-func (rd *Reader) Append(ctx context.Context, a sitesession.Address, c websocket.Change) (_ websocket.Applied, err error) {
-	if c.Session, err = rd.Server.Locate(ctx, a, true); err != nil {
-		return websocket.Applied{}, err
-	}
-	return rd.Server.Apply(ctx, c)
-}
-
 // serveAppend serves POST /websocket/messages.
 func (rd *Reader) serveAppend(w http.ResponseWriter, r *http.Request) {
 	var a sitesession.Address
@@ -45,7 +36,7 @@ func (rd *Reader) serveAppend(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c := websocket.Change{MessageID: protocol.PrefixAppend + message.MessageID, Payload: message.Payload}
-	done, err := rd.Append(r.Context(), a, c)
+	done, err := rd.Server.ApplyAt(r.Context(), a, c)
 	switch {
 	case err != nil:
 		writeTemporary(w, err)

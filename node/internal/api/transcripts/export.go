@@ -14,6 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
@@ -37,6 +38,12 @@ func (rd *Reader) exportQueryOf(r *http.Request) (q exportQuery, err error) {
 	if q.session != "" {
 		params.Set("session_id", q.session)
 	}
+	if q.session != "" && q.scope == fanout.Fleet && !params.Has("after") && rd.hasOtherStores() {
+		// Of several transcripts, the one that a client would get. After an error, any is better than none.
+		if current, _ := rd.Server.Apply(r.Context(), websocket.Change{Session: q.session}); current.Epoch != 0 {
+			params.Set("after", protocol.Cursor{Epoch: current.Epoch}.String())
+		}
+	}
 	r.URL.RawQuery = params.Encode()
 	if q.after, err = protocol.ParseCursor(cmp.Or(params.Get("after"), "0-0")); err != nil {
 		return q, fmt.Errorf("after: %w", err)
@@ -44,6 +51,8 @@ func (rd *Reader) exportQueryOf(r *http.Request) (q exportQuery, err error) {
 	q.limit, err = limitOf(params, math.MaxInt32)
 	return q, err
 }
+
+func (rd *Reader) hasOtherStores() bool { return rd.Peers != nil || rd.OtherRegions.Router != nil }
 
 // export serves GET /websocket/transcript.
 func (rd *Reader) export(w http.ResponseWriter, r *http.Request) {

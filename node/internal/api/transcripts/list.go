@@ -39,7 +39,7 @@ type pageFunc func(ctx context.Context, cursor string, limit int) (sessionPage, 
 
 // list serves GET /websocket/sessions.
 func (rd *Reader) list(w http.ResponseWriter, r *http.Request) {
-	params, err := paramsOf(r, "limit", "cursor", "user_id", "scope")
+	params, err := paramsOf(r, "limit", "cursor", "user_id", "host", "scope")
 	var user string
 	var scope fanout.Scope
 	if err == nil {
@@ -52,7 +52,9 @@ func (rd *Reader) list(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		rejectRequest(w, err)
 	case user != "":
-		rd.writePage(w, r, params, rd.userPage(user, scope))
+		rd.writePage(w, r, params, rd.userPage(userRequest{User: user, Host: params.Get("host"), Scope: scope}))
+	case params.Has("host"):
+		rejectRequest(w, fmt.Errorf("host requires user_id, got only the host %.64q", params.Get("host")))
 	case scope == fanout.Fleet:
 		rejectRequest(w, errors.New("scope must be node or region without user_id, got fleet"))
 	default:

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -31,7 +33,9 @@ const (
 
 // userRequest is about one user's sessions in a scope, and is its own response.
 type userRequest struct {
-	User  string
+	User string
+	// Host, if it is not empty, selects only the sessions of that site.
+	Host  string
 	Scope fanout.Scope
 	// Delete deletes them all, and CountJobs only counts this node's PendingJobs. Otherwise Sessions gets those after
 	// the key After, at most one more than Limit.
@@ -42,33 +46,41 @@ type userRequest struct {
 	Sessions                           []session
 	Deleted, Unattributed, PendingJobs int
 	Unreachable                        []string
+	// Hosts has those of the user's sessions, by route.
+	Hosts map[string][]string
 }
 
 // userPage returns the pages of a user's sessions. Its cursor is the last key, so it reveals no other user's.
-func (rd *Reader) userPage(user string, scope fanout.Scope) pageFunc {
+func (rd *Reader) userPage(q userRequest) pageFunc {
 	return func(ctx context.Context, cursor string, limit int) (sessionPage, error) {
 		if _, err := transcript.ParseKey(cursor); err != nil && cursor != "" {
 			return sessionPage{}, transcript.ErrListCursor
 		}
-		all, err := rd.ofUser(ctx, userRequest{User: user, Scope: scope, After: cursor, Limit: limit})
+		q.After = cursor
+		q.Limit = limit
+		all, err := rd.ofUser(ctx, q)
 		return merge([]sessionPage{{Sessions: all.Sessions, Unreachable: all.Unreachable}}, limit), err
 	}
 }
 
 // deleteOfUser serves DELETE /websocket/sessions.
 func (rd *Reader) deleteOfUser(w http.ResponseWriter, r *http.Request) {
-	params, err := paramsOf(r, "user_id", "scope")
-	q := userRequest{User: params.Get("user_id"), Delete: true}
+	params, err := paramsOf(r, "user_id", "host", "scope")
+	q := userRequest{User: params.Get("user_id"), Host: params.Get("host")}
 	if err == nil && q.User == "" {
 		err = errors.New("user_id is required")
 	}
 	if err == nil {
 		q.Scope, err = scopeOf(r, params, fanout.Fleet)
 	}
+	if err == nil && q.Host == "" {
+		err = rd.checkOneHost(r.Context(), q)
+	}
 	if err != nil {
 		rejectRequest(w, err)
 		return
 	}
+	q.Delete = true
 	done, err := rd.ofUser(r.Context(), q)
 	if done.Deleted > 0 {
 		rd.Logger.InfoContext(r.Context(), "a user's transcripts deleted", "deleted", done.Deleted)
@@ -90,6 +102,53 @@ func (rd *Reader) deleteOfUser(w http.ResponseWriter, r *http.Request) {
 			"moving them: %s", done.Deleted, strings.Join(done.Unreachable, ", ")))
 	default:
 		httpjson.Write(w, http.StatusOK, body)
+	}
+}
+
+// checkOneHost returns an error if a route has the user's ID at several hosts, where it may stand for different people.
+func (rd *Reader) checkOneHost(ctx context.Context, q userRequest) error {
+	found, err := rd.ofUser(ctx, q)
+	if err != nil {
+		rd.warn(ctx, err)
+		return &statusError{http.StatusServiceUnavailable, storeFailure}
+	}
+	for _, route := range slices.Sorted(maps.Keys(found.Hosts)) {
+		if hosts := found.Hosts[route]; len(hosts) > 1 {
+			return &statusError{http.StatusConflict, fmt.Sprintf("host is required, because the route %s has this user's "+
+				"sessions at %.500s, whose users may be different people", route, strings.Join(hosts, ", "))}
+		}
+	}
+	return nil
+}
+
+func (q *userRequest) addHosts(route string, hosts ...string) {
+	if q.Hosts == nil {
+		q.Hosts = make(map[string][]string)
+	}
+	q.Hosts[route] = union(q.Hosts[route], hosts)
+}
+
+func union(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+// addSession adds one of the user's sessions to done, if the request selects it. The transcript of a site's first host
+// has that host in its state, and not in its ID.
+func (rd *Reader) addSession(ctx context.Context, q userRequest, s session, done *userRequest) {
+	if s.Route != "" && s.Host == "" {
+		id := sitesession.Address{Route: s.Route, User: s.UserID, Name: s.SessionID}.ID()
+		state, err := rd.Server.Apply(ctx, websocket.Change{Session: id})
+		if err != nil {
+			done.Unreachable = union(done.Unreachable, []string{cmp.Or(s.Node, s.Region, "this node")})
+			return
+		}
+		s.Host = strings.TrimPrefix(state.Host, websocket.RetiredPrefix)
+	}
+	if s.Host != "" {
+		done.addHosts(s.Route, s.Host)
+	}
+	if s.Key > q.After && (q.Host == "" || sitesession.HostName(q.Host) == s.Host) {
+		done.Sessions = append(done.Sessions, s)
 	}
 }
 
@@ -118,10 +177,12 @@ func (rd *Reader) ofUser(ctx context.Context, q userRequest) (total userRequest,
 		total.Deleted += part.Deleted
 		total.Unattributed += part.Unattributed
 		total.PendingJobs += part.PendingJobs
-		total.Unreachable = append(total.Unreachable, part.Unreachable...)
+		total.Unreachable = union(total.Unreachable, part.Unreachable)
+		for route, hosts := range part.Hosts {
+			total.addHosts(route, hosts...)
+		}
 	}
 	total.Sessions = distinct(total.Sessions) // regions may share a store
-	total.Unreachable = slices.Compact(slices.Sorted(slices.Values(total.Unreachable)))
 	return total, err
 }
 
@@ -151,11 +212,11 @@ func (rd *Reader) inRegion(ctx context.Context, q userRequest) (done userRequest
 			s.UserID = cmp.Or(s.UserID, sitesession.AddressOf(s.SessionID).User) // v0.12.0 lists only the ID
 			if s.UserID == "" {
 				done.Unattributed++
-			} else if s.UserID == q.User && s.Key > q.After {
-				done.Sessions = append(done.Sessions, s)
+			} else if s.UserID == q.User {
+				rd.addSession(ctx, q, s, &done)
 			}
 		}
-		done.Unreachable = slices.Compact(slices.Sorted(slices.Values(append(done.Unreachable, page.Unreachable...))))
+		done.Unreachable = union(done.Unreachable, page.Unreachable)
 		cursor = page.NextCursor
 	}
 	done.Sessions = distinct(done.Sessions)
@@ -209,7 +270,7 @@ func (rd *Reader) deleteAll(ctx context.Context, scope fanout.Scope, done *userR
 			if found {
 				done.Deleted++
 			}
-			done.Unreachable = slices.Compact(slices.Sorted(slices.Values(append(done.Unreachable, missed...))))
+			done.Unreachable = union(done.Unreachable, missed)
 			return err
 		})
 	}

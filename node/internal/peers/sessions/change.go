@@ -79,7 +79,7 @@ func (s *Service) apply(ctx context.Context, c websocket.Change, inRegion bool) 
 		if to.unfound && !h.starts {
 			return nil
 		}
-		if done, err = s.applyAt(ctx, to, c); err == nil && done.Exists {
+		if done, err = s.applyAt(ctx, to, c); err == nil && done.Epoch != 0 {
 			s.recent.set(c.Session, to)
 		}
 		return err
@@ -131,18 +131,19 @@ func (s *Service) serveChange(r *http.Request, m changeMessage) (response change
 
 // applyHere announces a new session before its first message is acknowledged.
 func (s *Service) applyHere(ctx context.Context, c websocket.Change) (websocket.Applied, error) {
+	if c.Split {
+		s.reportedSplits.Store(transcript.KeyOf(c.Session), nil)
+	}
 	if !c.Starts {
 		return s.ApplyHere(ctx, c)
 	}
+	var announcing sync.WaitGroup
+	defer announcing.Wait()
 	s.receiving.RLock()
+	defer s.receiving.RUnlock()
 	if s.stopping.Load() && s.Moves && len(s.Members.PeerIDs()) > 0 { // its last pass may be over
-		s.receiving.RUnlock()
 		return websocket.Applied{}, transcriptmove.ErrMoving
 	}
-	done, err := s.ApplyHere(ctx, c)
-	s.receiving.RUnlock()
-	if done.Overload == nil {
-		s.announce(transcript.KeyOf(c.Session))
-	}
-	return done, err
+	announcing.Go(func() { s.announce(transcript.KeyOf(c.Session)) })
+	return s.ApplyHere(ctx, c)
 }

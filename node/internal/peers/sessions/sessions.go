@@ -61,6 +61,7 @@ type Service struct {
 	toMembers, toRegions *searcher
 	directory            directory
 	intents              intents
+	reportedSplits       sync.Map // the set of keys that other nodes have reported as split
 	recent               recentRoutes
 	enrolled             atomic.Pointer[map[string]bool] // whether a region has used this store recently, if it ever has
 	stopping             atomic.Bool

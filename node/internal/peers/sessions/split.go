@@ -4,9 +4,11 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
@@ -32,7 +34,12 @@ func (s *Service) keepDirectory(ctx context.Context) {
 		lists.listOwn(ctx)
 	}
 	for range ctxtime.Rounds(ctx, tick) {
-		for _, key := range lists.refresh(ctx) {
+		doubled := lists.refresh(ctx)
+		for key := range s.reportedSplits.Range {
+			s.reportedSplits.Delete(key)
+			doubled = append(doubled, key.(transcript.Key))
+		}
+		for _, key := range doubled {
 			if splits[key] == nil {
 				splits[key] = split{}
 			}
@@ -43,8 +50,7 @@ func (s *Service) keepDirectory(ctx context.Context) {
 	}
 }
 
-// mend copies the events that servers and jobs have appended here to a session's other transcripts: to those of other
-// regions, and to a member's that clients will get or have open. Their IDs keep them from being recorded twice.
+// mend finds the other transcripts of some split sessions, and copies to them.
 func (s *Service) mend(ctx context.Context, keys []transcript.Key, splits map[transcript.Key]split) {
 	members, regions := s.searchMembers(keys...), s.regions.search(keys...)
 	absent := len(members.where(answer.mayHideTranscripts))+len(regions.where(answer.mayHideTranscripts)) > 0
@@ -62,15 +68,54 @@ func (s *Service) mend(ctx context.Context, keys []transcript.Key, splits map[tr
 			continue
 		}
 		for _, c := range others {
-			if other := (counterpart{c.route, c.Epoch}); c.region != "" || c.Epoch >= own.Epoch || c.InUse {
-				splits[key][other] = s.copyAppended(ctx, own, splits[key][other], c.route)
+			other := counterpart{c.route, c.Epoch}
+			if at := splits[key][other]; at != own.At(own.Newest) {
+				splits[key][other] = s.mendWith(ctx, own, at, c)
 			}
 		}
 	}
 }
 
-// copyAppended copies the appended events that follow a position, and returns how far it has come.
-func (s *Service) copyAppended(ctx context.Context, t transcript.Summary, at protocol.Cursor, to route) protocol.Cursor {
+// mendWith copies the events that servers and jobs have appended after a position, and returns how far it has come.
+// Their IDs keep them from being recorded twice. A member's earlier transcript gets them only while a client has it open.
+//
+// If the two transcripts are those of different hosts of a site, they are different users'. The host of this one then
+// moves to a transcript of its own.
+func (s *Service) mendWith(ctx context.Context, own transcript.Summary, at protocol.Cursor, other located) protocol.Cursor {
+	superseded := other.region != "" || other.Epoch >= own.Epoch
+	here, errHere := s.ApplyHere(ctx, websocket.Change{Session: own.Session})
+	there, errThere := s.applyAt(ctx, other.route, websocket.Change{Session: own.Session, Split: true})
+	host := strings.TrimPrefix(here.Host, websocket.RetiredPrefix)
+	switch sameUser := host == "" || there.Host == "" || there.Host == host; {
+	case errHere != nil || errThere != nil:
+		return at
+	case sameUser && (superseded || other.InUse):
+		return s.copyAppended(ctx, own, at, func(c websocket.Change) (websocket.Applied, error) {
+			c.Host = host
+			return s.applyAt(ctx, other.route, c)
+		})
+	case !superseded:
+		return own.At(own.Newest)
+	}
+	separate := sitesession.AddressOf(own.Session)
+	separate.Host = host
+	copied := s.copyAppended(ctx, own, at, func(c websocket.Change) (websocket.Applied, error) {
+		c.Session = separate.ID()
+		return s.Apply(ctx, c)
+	})
+	if copied.Seq < own.Newest {
+		return copied
+	}
+	if done, err := s.ApplyHere(ctx, websocket.Change{Session: own.Session, Host: host, Retires: true}); err != nil || done.Overload != nil {
+		return at
+	}
+	return copied
+}
+
+// copyAppended applies the appended events that follow a position, and returns how far it has come.
+func (s *Service) copyAppended(
+	ctx context.Context, t transcript.Summary, at protocol.Cursor, apply func(websocket.Change) (websocket.Applied, error),
+) protocol.Cursor {
 	if at.Epoch != t.Epoch {
 		at = t.At(0)
 	}
@@ -83,7 +128,7 @@ func (s *Service) copyAppended(ctx context.Context, t transcript.Summary, at pro
 			if e := &page.Entries[i]; e.Appended() {
 				c := websocket.Change{Session: t.Session, MessageID: e.MessageID, Payload: e.Payload}
 				c.KeepUntil = t.Expires.UnixMilli()
-				if done, err := s.applyAt(ctx, to, c); err != nil || done.Overload != nil {
+				if done, err := apply(c); err != nil || done.StreamID.IsZero() {
 					return at
 				}
 			}

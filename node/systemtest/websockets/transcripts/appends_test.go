@@ -103,6 +103,10 @@ func TestOnlyTheSessionsOfADeadMemberWaitForIt(t *testing.T) {
 		w.expectHistory(nodes[0], w.chatOf("later", "c", "a", "b").id)
 
 		nodes[2].Start()
+		time.Sleep(3 * time.Second) // so that it still has its own transcript
+		for _, n := range nodes {
+			w.call(n, "GET /websocket/transcript?session_id="+old, "", http.StatusOK, result)
+		}
 		time.Sleep(30 * time.Second)
 		w.expectHistory(nodes[2], old, "transcript_lost", "job:"+result, "append:1")
 	})
@@ -198,5 +202,20 @@ func TestSessionWithABackendIsNoInboxForOtherCredentials(t *testing.T) {
 		c.dial(n, http.StatusSwitchingProtocols).CloseNow()
 		c.token = "bob"
 		c.dial(n, http.StatusForbidden)
+	})
+}
+
+func TestRegionThatHasGivenUpAnotherGetsItsMessagesAfterwards(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		ams, iad := w.twoRegions()
+		w.append(ams, "s", "before", http.StatusCreated)
+		time.Sleep(time.Second)
+		w.Net.Cut(ams.Machine, iad.Machine)
+		w.append(iad, "s", "during", http.StatusServiceUnavailable)
+		time.Sleep(200 * time.Second)
+		w.append(iad, "s", "during", http.StatusCreated)
+		w.Net.Heal(ams.Machine, iad.Machine)
+		time.Sleep(time.Minute)
+		w.expectHistory(iad, "s", "transcript_lost", "append:during", "append:before")
 	})
 }

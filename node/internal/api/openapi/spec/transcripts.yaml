@@ -45,6 +45,7 @@ paths:
         - headerToken: [admin]
       parameters:
         - {name: user_id, in: query, description: Only this user's sessions., schema: {type: string}}
+        - {name: host, in: query, description: Only the user's sessions at this site., schema: {type: string}}
         - {$ref: "#/components/parameters/SessionScope"}
         - name: limit
           in: query
@@ -65,10 +66,11 @@ paths:
       operationId: deleteWebSocketSessions
       tags: [protocols]
       summary: Delete the transcripts of all of a user's sessions
-      description: A 503 names the nodes that may still have some. Repeat the request then.
+      description: A 503 names the nodes that may still have some. Repeat the request then. A 409 asks for `host`, because a route has the user's ID at several.
       security: *admin
       parameters:
         - {name: user_id, in: query, required: true, schema: {type: string}}
+        - {name: host, in: query, description: Only the user's sessions at this site., schema: {type: string}}
         - {$ref: "#/components/parameters/SessionScope"}
       responses:
         "200":
