@@ -1,6 +1,6 @@
 // Package fleetfiles writes the folder of aquifer init.
 //
-// The nodes' environment files are the only record of the fleet. A later run edits single lines, so that the operator's changes
+// The nodes' environment files are the record of the fleet. A later run edits single lines, so that the operator's changes
 // stay, and it never replaces a secret.
 package fleetfiles
 
@@ -18,16 +18,22 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/deploy"
+	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
 )
 
-const valkeyFile = "secrets/valkey-url"
+const (
+	valkeyFile = "secrets/valkey-url"
+	// idsFile lists every ID that a node has had. A new node with that of a removed one would hide the loss of its jobs.
+	idsFile = "node-ids"
+)
 
 // Fleet is the contents of a folder.
 type Fleet struct {
 	Nodes []*Node
 
 	dir       string
+	usedIDs   []string
 	isNew     bool   // the folder has no node yet
 	valkeyURL string // empty unless this run turns replication on
 }
@@ -75,10 +81,16 @@ func (f *Fleet) read() error {
 			}
 			if n := nodeOf(id, env); n != nil {
 				f.Nodes = append(f.Nodes, n)
+				f.usedIDs = append(f.usedIDs, id)
 			}
 		}
 	}
 	f.isNew = len(f.Nodes) == 0
+	ids, err := f.readFile(idsFile)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	f.usedIDs = append(f.usedIDs, strings.Fields(ids)...)
 	return nil
 }
 
@@ -196,7 +208,8 @@ func (f *Fleet) Write() error {
 			return err
 		}
 	}
-	return nil
+	slices.Sort(f.usedIDs)
+	return f.writeFile(idsFile, strings.Join(slices.Compact(f.usedIDs), "\n")+"\n", os.Rename)
 }
 
 // initialFiles returns the files that are never replaced. A fleet that has nodes gets no new secret, which they would reject.
@@ -260,6 +273,10 @@ func (f *Fleet) writeFrontDoor(region string) error {
 
 func (f *Fleet) readFile(name string) (string, error) {
 	data, err := os.ReadFile(filepath.Join(f.dir, name)) //nolint:gosec // the operator names the folder
+	if err != nil {
+		return "", err
+	}
+	data, err = textfile.Decode(data)
 	return string(data), err
 }
 

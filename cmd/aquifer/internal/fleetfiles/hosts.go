@@ -113,7 +113,7 @@ func nodeOf(id, env string) *Node {
 	return &Node{ID: id, Region: get(env, "AQUIFER_REGION"), scheme: u.Scheme, host: u.Hostname(), port: port, env: env}
 }
 
-// add adds a node under the next free ID of its region, unless the fleet has it already.
+// add adds a node under the next unused ID of its region, unless the fleet has it already.
 func (f *Fleet) add(n *Node) error {
 	number := 1
 	for _, other := range f.Nodes {
@@ -127,12 +127,15 @@ func (f *Fleet) add(n *Node) error {
 		case distance == 0 || distance == gossipOffset:
 			return fmt.Errorf("each node must have its own ports, but %s=%s needs one of %s", n.Region, n.at(n.port), other.ID)
 		}
-		if taken, err := strconv.Atoi(strings.TrimPrefix(other.ID, n.Region+"-")); err == nil {
+	}
+	for _, id := range f.usedIDs {
+		if taken, err := strconv.Atoi(strings.TrimPrefix(id, n.Region+"-")); err == nil {
 			number = max(number, taken+1)
 		}
 	}
 	n.ID = n.Region + "-" + strconv.Itoa(number)
 	n.Added = true
+	f.usedIDs = append(f.usedIDs, n.ID)
 	f.Nodes = append(f.Nodes, n)
 	return nil
 }
