@@ -71,7 +71,7 @@ func paramsOf(raw string, known ...string) (url.Values, error) {
 		case len(params[name]) > 1:
 			return nil, fault.New(fault.Invalid, "%s must appear only once, got %q", name, params[name])
 		case params.Get(name) == "" && name != "limit" && name != "cursor":
-			return nil, fault.New(fault.Invalid, "%s must not be empty; without it jobs of every %s are listed", name, name)
+			return nil, fault.New(fault.Invalid, "%s must not be empty; omit it for the default", name)
 		}
 	}
 	return params, nil

@@ -1,11 +1,16 @@
 package api
 
 import (
+	"context"
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
+
+// onlyOnce is a query parameter of the redrives that a filter causes. The job's node decides whether the job is still
+// due, because another node may be serving the same filter.
+const onlyOnce = "once"
 
 // idOf returns the job ID in the request's path. A malformed ID is NotFound.
 func idOf(r *http.Request) (job.ID, error) {
@@ -32,6 +37,10 @@ func (d redriveRequest) serve(h lookup, w http.ResponseWriter, r *http.Request) 
 		return h.fail(w, r, err)
 	}
 	unlock := h.Webhooks.Lock(r.Context(), id)
+	if r.URL.Query().Has(onlyOnce) && h.wasRedriven(r.Context(), id) {
+		unlock()
+		return h.fail(w, r, fault.New(fault.Conflict, "job %s has been redriven already", id))
+	}
 	got, err := d.submit(r.Context(), h.Intake, id)
 	unlock()
 	if err != nil {
@@ -39,4 +48,9 @@ func (d redriveRequest) serve(h lookup, w http.ResponseWriter, r *http.Request) 
 		return h.forwardJobLookup(w, d.forPeer(r), id, err)
 	}
 	return h.accepted(w, r, got)
+}
+
+func (h *handler) wasRedriven(ctx context.Context, id job.ID) bool {
+	s, _ := h.Jobs.Get(ctx, id) // zero after an error
+	return !s.State.RedrivenAs.IsZero()
 }

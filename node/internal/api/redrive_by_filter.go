@@ -53,7 +53,7 @@ func (h *handler) redrivePage(w http.ResponseWriter, r *http.Request, filter job
 			found.next = cursor
 			break
 		}
-		o := h.actOnJob(r, id, "redrive", d.serve)
+		o := h.actOnJob(r, id, "redrive?"+onlyOnce, d.serve)
 		if o.movedOn() {
 			continue
 		}

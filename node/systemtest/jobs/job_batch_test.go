@@ -3,8 +3,10 @@ package jobs_test
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -261,7 +263,7 @@ func TestRedriveByFilterRerunsCopiesOnce(t *testing.T) {
 		copies := 0
 		var redriven []string
 		for _, r.Node = range r.Nodes {
-			copies += len(r.List(client.Query{Status: job.Failed}))
+			copies += len(r.List(client.Query{Status: job.Failed, Scope: "node"}))
 			redriven = append(redriven, redriveAll(r.Stage, client.RedriveFilter{})...)
 		}
 		r.Idle()
@@ -279,6 +281,26 @@ func TestRedriveByFilterSkipsAPeerThatHangs(t *testing.T) {
 		r.Add(nodetest.NewServer(r.Nodes[1].Machine, "80")).Reply(nodetest.Hang())
 		if got := redriveAll(r.Stage, client.RedriveFilter{}); len(got) != 1 || got[0] != id {
 			t.Errorf("redrove %v, want %s", got, id)
+		}
+	})
+}
+
+func TestOverlappingRedrivesRerunEachJobOnce(t *testing.T) {
+	fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
+		r.Target.Reply(nodetest.Status(500))
+		for _, n := range slices.Repeat(r.Nodes, 4) {
+			r.Settled(r.Submit(fixture.User(r.TenantOf(n)), retries(0)))
+		}
+		r.Target.Reply(nodetest.Status(200))
+		var callers sync.WaitGroup
+		for _, n := range r.Nodes {
+			stage := *r.Stage
+			stage.Node = n
+			callers.Go(func() { redriveAll(&stage, client.RedriveFilter{}) })
+		}
+		callers.Wait()
+		if r.Idle(); r.Calls() != 24 {
+			t.Errorf("the target got %d requests for 12 jobs and their redrives", r.Calls())
 		}
 	})
 }
