@@ -46,14 +46,14 @@ type Applied struct {
 	StreamID  protocol.Cursor `cbor:"3,keyasint,omitzero"`
 	Duplicate bool            `cbor:"4,keyasint,omitempty"`
 	// Overload is the limit because of which nothing was done.
-	Overload *Overload `cbor:"5,keyasint,omitempty"`
+	Overload *OverloadError `cbor:"5,keyasint,omitempty"`
 }
 
 // Error implements error.
-func (o *Overload) Error() string { return o.Detail }
+func (o *OverloadError) Error() string { return o.Detail }
 
 // Apply makes a change at the node that has the transcript. Each error is temporary, and fit for a client. That of a
-// limit is an *Overload.
+// limit is an *OverloadError.
 func (s *Server) Apply(ctx context.Context, c Change) (Applied, error) {
 	apply := s.ApplyHere
 	if s.cfg.Cluster != nil && s.cfg.Cluster.Apply != nil {
@@ -70,7 +70,7 @@ func (s *Server) Apply(ctx context.Context, c Change) (Applied, error) {
 func (s *Server) ApplyHere(ctx context.Context, c Change) (done Applied, _ error) {
 	if c.Writes() && s.cfg.Admit != nil {
 		if done.Overload = s.cfg.Admit(); done.Overload != nil {
-			return done, nil
+			return done, nil //nolint:nilerr // the limit travels to the caller's node in done
 		}
 	}
 	err := s.shared.Live.For(c.Session).Do(ctx, func(ctx context.Context) (err error) {

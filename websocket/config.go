@@ -41,7 +41,7 @@ type Config struct {
 	// AllowHost reports whether a backend's host name is allowed. Nil allows all.
 	AllowHost func(host string) bool
 	// Admit returns nil if the process has room for another socket. Nil admits all.
-	Admit func() *Overload
+	Admit func() *OverloadError
 	// Memory is the budget for messages of 32 KiB and more, which wait for it. They aim to take at most half. Nil means no limit.
 	Memory MemoryBudget
 	// Cluster routes each session to one node. It is nil for a single node, and if all nodes share their Store.
@@ -112,8 +112,8 @@ type MemoryBudget interface {
 	Charge(bytes int64)
 }
 
-// Overload is the limit because of which a handshake is rejected with status 429.
-type Overload struct {
+// OverloadError is the limit because of which a handshake or an append is rejected with status 429.
+type OverloadError struct {
 	// Reason is sent as limit_reason, and Detail as the error text.
 	Reason, Detail string
 	Limit, Current int64

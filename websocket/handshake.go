@@ -51,7 +51,7 @@ func (s *Server) handshake(w http.ResponseWriter, r *http.Request) *rejection {
 	if rejected != nil {
 		return rejected
 	}
-	var overload *Overload
+	var overload *OverloadError
 	if s.cfg.Admit != nil {
 		overload = s.cfg.Admit()
 	}

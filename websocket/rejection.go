@@ -65,14 +65,14 @@ func drainingRejection() *rejection {
 		with("X-Aqueduct-Node-State", "draining").with("X-Aquifer-Node-State", "draining")
 }
 
-func overloaded(o *Overload) *rejection {
+func overloaded(o *OverloadError) *rejection {
 	r := reject(http.StatusTooManyRequests, o.Detail)
 	r.body.LimitReason, r.body.Limit, r.body.Current = o.Reason, o.Limit, o.Current
 	return r.with("Retry-After", strconv.Itoa(max(1, int((o.RetryAfter+time.Second-1)/time.Second))))
 }
 
 func atCeiling(reason, detail string, limit int) *rejection {
-	return overloaded(&Overload{Reason: reason, Detail: detail, Limit: int64(limit), Current: int64(limit)})
+	return overloaded(&OverloadError{Reason: reason, Detail: detail, Limit: int64(limit), Current: int64(limit)})
 }
 
 func (s *Server) tooManyWaiting() *rejection {

@@ -44,7 +44,7 @@ func (u *unmarkedSpans) full() bool {
 }
 
 // concernsDisk reports whether there is an overload that an unrecorded socket does not add to.
-func (o *Overload) concernsDisk() bool {
+func (o *OverloadError) concernsDisk() bool {
 	return o != nil && (o.Reason == "db_size" || o.Reason == "disk_full" || o.Reason == "disk_stalled")
 }
 

@@ -72,8 +72,14 @@ func (c *appendsCmd) load(ctx context.Context, addr string, isPeer bool, arrival
 	inboxes := make([]*inbox, c.C)
 	for i := range inboxes {
 		inboxes[i] = &inbox{name: "bench-" + strconv.Itoa(i), isPeer: isPeer, server: conn{addr: addr}}
-		defer inboxes[i].close()
-		if err := inboxes[i].open(ctx); err != nil {
+	}
+	defer func() {
+		for _, b := range inboxes {
+			b.close()
+		}
+	}()
+	for _, b := range inboxes {
+		if err := b.open(ctx); err != nil {
 			return 0, err
 		}
 	}

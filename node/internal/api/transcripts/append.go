@@ -74,7 +74,7 @@ func (rd *Reader) readMessage(w http.ResponseWriter, r *http.Request) (m protoco
 
 // writeTemporary responds with an error of websocket.Server.Apply.
 func writeTemporary(w http.ResponseWriter, err error) {
-	o, overloaded := errors.AsType[*websocket.Overload](err)
+	o, overloaded := errors.AsType[*websocket.OverloadError](err)
 	if !overloaded {
 		w.Header().Set("Retry-After", "1")
 		httpjson.Error(w, http.StatusServiceUnavailable, err.Error())

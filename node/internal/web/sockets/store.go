@@ -27,7 +27,7 @@ type Store struct {
 }
 
 // Admit rejects a socket while the node is over its memory limit, or over its disk limit if transcripts are on disk.
-func (s *Store) Admit() *websocket.Overload {
+func (s *Store) Admit() *websocket.OverloadError {
 	e := s.Gate.CheckMemory()
 	if e == nil && s.Disk != nil {
 		e = s.CheckDisk()
@@ -35,7 +35,7 @@ func (s *Store) Admit() *websocket.Overload {
 	if e == nil {
 		return nil
 	}
-	return &websocket.Overload{
+	return &websocket.OverloadError{
 		Reason: e.Limit.Reason, Detail: e.Detail, Limit: e.Limit.Limit, Current: e.Limit.Current, RetryAfter: s.Gate.RetryAfter(),
 	}
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/aquifer-fleet/aquifer/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
@@ -148,7 +147,6 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 		if next.State != job.WebhookDelivered && ctx.Err() != nil {
 			return Owed, time.Time{}
 		}
-		crashpoint.Reach(crashpoint.Delivered)
 		d.log(ctx, t.Entry, next, time.Since(began))
 		return d.settle(ctx, t.Entry, s.Job, next)
 	}
