@@ -195,6 +195,7 @@ func (w *limitWiring) addTotals() {
 	c := lending.Config{SelfID: d.SelfID, Limits: w.jobs.targets, Peers: noLenders{}, Owned: w.ownedLimits, Logger: w.deps.Logger}
 	if cluster := w.peers.cluster; cluster != nil {
 		d.Probed = cluster.Probed
+		d.LookupIP = w.deps.LookupIP
 		c.Peers = membership.Lenders{Cluster: cluster}
 	}
 	if moves := w.peers.regionMoves; w.peers.regions != nil {

@@ -64,10 +64,10 @@ func (h *handler) readUpload(w http.ResponseWriter, r *http.Request, route *rout
 	return err
 }
 
-// reserveSlot waits until the owner of a route with one URL holds a slot for an upload, because each node has that route's whole
-// limits. The nodes of a pool share its limits instead. status is 0 unless the client has got an error.
+// reserveSlot waits until the owner of a route with one URL holds a slot for an upload, unless the nodes
+// divide the route's slots. status is 0 unless the client has got an error.
 func (h *handler) reserveSlot(w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request) (release func(), status int) {
-	if h.ViaSlot == nil || route.Pool != "" || h.SendsItself(r, q) {
+	if h.ViaSlot == nil || h.Via.HasOwnSlots(route) || h.SendsItself(r, q) {
 		return func() {}, 0
 	}
 	standIn := r.Clone(r.Context())

@@ -26,7 +26,12 @@ func (s *Service) FailsOver(route *routing.Route, body *upload.Body, failed bool
 	return fits && region && (failed || !local)
 }
 
-// usesOwnersSlot reports whether the request is an upload for which another node holds a slot. This node must then not claim the route,
+// HasOwnSlots reports whether this node has a share of a route's concurrency limit. If not, an upload needs HoldSlot.
+func (s *Service) HasOwnSlots(route *routing.Route) bool {
+	return route.Pool != "" || s.cfg.DividesSlots(job.Lane{Target: job.TargetOf(route.URL)}.Host())
+}
+
+// usesOwnersSlot reports whether the request is an upload for which another node may hold a slot. This node must then not claim the route,
 // because it may not have the news of the owner's claim yet.
 func (r *webRequest) usesOwnersSlot() bool {
 	return r.client.Transfer.Upload != nil && r.route.Pool == "" && r.service.RemoteOwner(r.route) != ""

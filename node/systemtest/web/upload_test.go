@@ -90,7 +90,7 @@ func TestUploadsOfAllNodesShareTheSlotsOfOneURL(t *testing.T) {
 			}
 			rounds := time.Duration(len(calls) / slots)
 			for _, c := range calls {
-				if c.Want(t, 200, ""); c.Took > rounds*5*time.Second+time.Second {
+				if c.Want(t, 200, ""); c.Took > rounds*5*time.Second+2*time.Second { // a lent slot takes a moment to move
 					t.Errorf("with %d slots, a request took %v", slots, c.Took)
 				}
 			}
@@ -99,6 +99,18 @@ func TestUploadsOfAllNodesShareTheSlotsOfOneURL(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestUploadAtAnIdleNodeStartsAtOnce(t *testing.T) {
+	playUploads(t, "max_concurrent: 12", func(t *testing.T, r *fixture.Cluster, _ *nodetest.Node) {
+		for _, r.Node = range r.Nodes {
+			time.Sleep(10 * time.Second)
+			c := upload(r.Stage, largeBody())
+			if c.Want(t, 200, ""); c.Took > 5*time.Second+100*time.Millisecond {
+				t.Errorf("an upload of 5 s took %v", c.Took)
+			}
+		}
+	})
 }
 
 func TestUploadWaitsForItsOwnersSlotUntilMaxWait(t *testing.T) {

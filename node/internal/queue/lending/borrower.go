@@ -126,7 +126,9 @@ func (l *Leases) claims(id string, now time.Time) (renewals, fresh []claim) {
 			c.Owner = slices.Contains(l.owned, key)
 			c.Standby = c.Owner && !now.Before(a.needUntil)
 		}
-		c.WantLastSlot = c.Want && (c.Owner || a.demand.InFlight >= a.terms.slots()-a.applied.Lent.Slots)
+		own := a.terms.slots() - a.applied.Lent.Slots
+		hasAll := a.terms.MaxConcurrent > 0 && own >= a.terms.MaxConcurrent
+		c.WantLastSlot = c.Want && !hasAll && (c.Owner || a.demand.InFlight >= own)
 		if lease := a.borrowed[id]; lease != nil {
 			c.Holding = Amount{lease.granted.Shares, lease.slots}
 			renewals = append(renewals, c)

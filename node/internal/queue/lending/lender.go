@@ -17,6 +17,8 @@ const (
 	// useTicks is the number of ticks over which a node measures its rate, and headroom the multiple of it that it keeps.
 	useTicks = 8
 	headroom = 1.5
+	// manySlots is the share of which a node keeps one slot until a route's owner needs it, so that an upload starts at once.
+	manySlots = 4
 )
 
 // need ranks the borrowers of a limit. Only those of the highest rank get a grant.
@@ -106,6 +108,7 @@ func (l *Leases) spareFor(c claim, n need, now time.Time) Amount {
 		spare.Shares = c.Terms.lendable()
 	}
 	keepsSlot := n == foreignNeed && (c.Terms.Local.KeepsSlot || slices.Contains(l.owned, c.Key))
+	keepsSlot = keepsSlot || n == standbyNeed && c.Terms.Local.Lenient && spare.Slots >= manySlots
 	if keepsSlot || !c.WantLastSlot {
 		spare.Slots--
 	}

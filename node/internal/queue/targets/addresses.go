@@ -3,7 +3,6 @@ package targets
 import (
 	"context"
 	"net/netip"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,7 +21,7 @@ const (
 // carrierRange is the shared address space of RFC 6598, which VPNs use for private networks.
 var carrierRange = netip.MustParsePrefix("100.64.0.0/10")
 
-// addresses finds out which hosts are private. A name counts as public until DNS says otherwise, because that keeps
+// addresses finds out which hosts are private or local. A name counts as public until DNS says otherwise, because that keeps
 // the limit. The zero value is ready, and safe for concurrent use.
 type addresses struct {
 	mu      sync.Mutex // guards the fields below
@@ -30,8 +29,17 @@ type addresses struct {
 	pending []string
 }
 
+// reach says who shares the server at an address. A name has the widest reach of its addresses.
+type reach int
+
+const (
+	public  reach = iota
+	private       // it may be another server in each region
+	local         // it is another server on each machine
+)
+
 type resolved struct {
-	private bool
+	reach   reach
 	askedAt time.Time
 }
 
@@ -42,30 +50,26 @@ func parseHost(hostPort string) (string, netip.Addr) {
 	return name, addr.Unmap()
 }
 
-// isLoopback reports whether a host is another server on each machine. The URL of a Unix socket has localhost.
-func isLoopback(hostPort string) bool {
-	name := strings.TrimSuffix(WithoutPort(hostPort), ".")
-	if name == "localhost" || strings.HasSuffix(name, ".localhost") {
-		return true
+func reachOf(addr netip.Addr) reach {
+	switch addr = addr.Unmap(); {
+	case addr.IsLoopback() || addr.IsUnspecified():
+		return local
+	case !addr.IsGlobalUnicast() || addr.IsPrivate() || carrierRange.Contains(addr):
+		return private
 	}
-	_, addr := parseHost(hostPort)
-	return addr.IsLoopback() || addr.IsUnspecified()
+	return public
 }
 
-func isPublic(addr netip.Addr) bool {
-	return addr.IsGlobalUnicast() && !addr.IsPrivate() && !carrierRange.Contains(addr.Unmap())
-}
-
-// isPrivate reports whether a host may be another server in each region. It never waits for DNS.
-func (a *addresses) isPrivate(hostPort string) bool {
+// reach returns the reach of a host. It never waits for DNS.
+func (a *addresses) reach(hostPort string) reach {
 	name, addr := parseHost(hostPort)
 	switch {
 	case addr.IsValid():
-		return !isPublic(addr)
-	case isLoopback(hostPort):
-		return true
+		return reachOf(addr)
+	case name == "localhost" || strings.HasSuffix(name, ".localhost"): // as in the URL of a Unix socket
+		return local
 	case name == "" || strings.HasPrefix(name, Wildcard): // an entry for many hosts
-		return false
+		return public
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -74,13 +78,13 @@ func (a *addresses) isPrivate(hostPort string) bool {
 		a.names = map[string]resolved{}
 	}
 	if time.Since(r.askedAt) >= nameTTL && len(a.pending) < maxNames {
-		a.names[name] = resolved{r.private, time.Now()}
+		a.names[name] = resolved{r.reach, time.Now()}
 		a.pending = append(a.pending, name)
 	}
-	return r.private
+	return r.reach
 }
 
-// resolve looks up the names that isPrivate has asked for, and reports whether one has changed.
+// resolve looks up the names that reach has asked for, and reports whether one has changed.
 func (a *addresses) resolve(ctx context.Context, lookup func(context.Context, string) ([]netip.Addr, error)) bool {
 	a.mu.Lock()
 	names := a.pending
@@ -97,10 +101,14 @@ func (a *addresses) resolve(ctx context.Context, lookup func(context.Context, st
 			a.mu.Lock()
 			defer a.mu.Unlock()
 			r := a.names[name]
+			widest := local
+			for _, addr := range found {
+				widest = min(widest, reachOf(addr))
+			}
 			if err != nil || len(found) == 0 {
 				r.askedAt = time.Now().Add(10*time.Second - nameTTL) // it is asked for again soon
-			} else if private := !slices.ContainsFunc(found, isPublic); private != r.private {
-				r.private = private
+			} else if widest != r.reach {
+				r.reach = widest
 				changed.Store(true)
 			}
 			a.names[name] = r

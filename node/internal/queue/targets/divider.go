@@ -32,14 +32,15 @@ type Divider struct {
 	Members exchange.Peers
 	// Probed returns the result of a member's latest probe: whether it has failed, or the member runs v0.12.0.
 	Probed func(id string) (unreachable, older bool)
+	// LookupIP is nil on a node that is alone.
+	LookupIP func(ctx context.Context, host string) ([]netip.Addr, error)
 
 	// Region is the node's region. Without one, the fields below are not used.
 	Region  string
 	Regions exchange.Peers
 	// Retired reports whether another region is drained or taken over, and Drained whether this one is drained.
-	Retired  func(region string) bool
-	Drained  func() bool
-	LookupIP func(ctx context.Context, host string) ([]netip.Addr, error)
+	Retired func(region string) bool
+	Drained func() bool
 
 	mu      sync.Mutex // guards the fields below
 	members map[string]memberState
@@ -59,6 +60,8 @@ func (d *Divider) Run(ctx context.Context) error {
 	defer running.Wait()
 	if d.Region != "" {
 		running.Go(func() { d.exchangeTotals(ctx) })
+	}
+	if d.LookupIP != nil {
 		running.Go(func() { d.resolveNames(ctx) })
 	}
 	log := shareLog{policy: d.Service.policy}

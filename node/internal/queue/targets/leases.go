@@ -111,3 +111,9 @@ func (s *Service) queueOf(receiver bool) *queue.Queue {
 	}
 	return s.jobs
 }
+
+// DividesSlots reports whether the nodes' shares of a target's concurrency limit add up to at most that limit.
+func (s *Service) DividesSlots(host string) bool {
+	t := s.Terms(lending.Key{Host: host})
+	return t.MaxConcurrent >= max(t.Nodes, 1)*max(t.Regions, 1)
+}

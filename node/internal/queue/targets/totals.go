@@ -66,9 +66,9 @@ func (p *Policy) listPools() {
 			pool.all += hash(b.URL)
 			u, err := url.Parse(b.URL)
 			switch {
-			case err != nil || isLoopback(u.Host):
+			case err != nil || p.addresses.reach(u.Host) == local:
 				pool.local, pool.private = true, true
-			case p.addresses.isPrivate(u.Host):
+			case p.addresses.reach(u.Host) == private:
 				pool.private = true
 			case b.Limits != "":
 				pool.public[b.URL] = true
@@ -101,7 +101,7 @@ func (p *Policy) totalOf(key lending.Key, t Target) (sum total) {
 		return total{Backends: p.listed[key.Host].limits}
 	case !t.hasTotals():
 		return total{}
-	case !t.Shared && !t.Regional && (p.listed[key.Host].local || key.Part == "" && isLoopback(key.Host)):
+	case !t.Shared && !t.Regional && (p.listed[key.Host].local || key.Part == "" && p.addresses.reach(key.Host) == local):
 		return total{}
 	}
 	if t.Shared || t.Written.RPS {
@@ -123,7 +123,7 @@ func (p *Policy) fleetTotalOf(key lending.Key, t Target) total {
 		return total{}
 	}
 	switch pool, listed := p.listed[key.Host]; {
-	case key.Part == "" && p.addresses.isPrivate(key.Host), key.Part == lending.PartPool && (!listed || pool.private):
+	case key.Part == "" && p.addresses.reach(key.Host) != public, key.Part == lending.PartPool && (!listed || pool.private):
 		return total{}
 	case key.Part == lending.PartPool:
 		sum.Backends = pool.all
@@ -183,7 +183,7 @@ func (p *Policy) terms(key lending.Key) lending.Terms {
 	}
 	sum := p.totalOf(key, t)
 	isPublic := key.Part == lending.PartPublic
-	local := lending.Local{
+	own := lending.Local{
 		Lenient:   lenient,
 		Partial:   key.Part == "" && sum.CostPerMinute == 0,
 		KeepsSlot: d.rank == 0 && !d.drained,
@@ -193,15 +193,15 @@ func (p *Policy) terms(key lending.Key) lending.Terms {
 	case sum == total{}, nodes*regions < 2, isPublic && regions < 2:
 		return lending.Terms{}
 	case isPublic:
-		local.Slots = publicShares
+		own.Slots = publicShares
 	case lenient:
-		local.Slots = max(split(split(sum.MaxConcurrent, regions, rank), nodes, d.rank), 1)
+		own.Slots = max(split(split(sum.MaxConcurrent, regions, rank), nodes, d.rank), 1)
 	default:
-		local.Slots = max(sum.MaxConcurrent/(nodes*regions), 1)
+		own.Slots = max(sum.MaxConcurrent/(nodes*regions), 1)
 	}
 	terms := lending.Terms{
 		Nodes: nodes, RPS: sum.RPS, MaxConcurrent: sum.MaxConcurrent, CostPerMinute: sum.CostPerMinute,
-		Backends: sum.Backends, Local: local,
+		Backends: sum.Backends, Local: own,
 	}
 	if regions > 1 {
 		terms.Regions = regions

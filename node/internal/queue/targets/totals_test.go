@@ -1,6 +1,8 @@
 package targets
 
 import (
+	"context"
+	"net/netip"
 	"testing"
 	"time"
 
@@ -31,6 +33,12 @@ func TestWrittenLimitsAreDividedAmongReachableMembers(t *testing.T) {
 	for _, local := range []string{"localhost:3000", "app.localhost", "127.0.0.2", "[::1]:3000"} {
 		want(local, 30, 7)
 	}
+	want("sidecar:9000", 10, 3)
+	s.policy.addresses.resolve(t.Context(), func(_ context.Context, name string) ([]netip.Addr, error) {
+		return []netip.Addr{netip.MustParseAddr(map[bool]string{true: "127.0.1.1", false: "10.0.0.2"}[name == "sidecar"])}, nil
+	})
+	want("sidecar:9000", 30, 7)
+	want("api.test", 10, 3)
 	if s.policy.AwaitsShare() {
 		t.Error("the node waits for its share")
 	}
