@@ -88,9 +88,9 @@ func TestUploadsOfAllNodesShareTheSlotsOfOneURL(t *testing.T) {
 			for _, r.Node = range r.Nodes {
 				calls = append(calls, upload(r.Stage, largeBody()), upload(r.Stage, largeBody()), upload(r.Stage, largeBody()), r.CallPort("GET", "/"))
 			}
-			rounds := time.Duration(len(calls) / slots)
+			rounds := time.Duration(len(calls)/slots + min(slots-1, 1)) // a node that is in use keeps spare slots
 			for _, c := range calls {
-				if c.Want(t, 200, ""); c.Took > rounds*5*time.Second+2*time.Second { // a lent slot takes a moment to move
+				if c.Want(t, 200, ""); c.Took > rounds*5*time.Second+time.Second {
 					t.Errorf("with %d slots, a request took %v", slots, c.Took)
 				}
 			}
