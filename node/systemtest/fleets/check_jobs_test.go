@@ -129,7 +129,7 @@ func (c *checker) checkSharedLimit(region string) {
 	if len(runs) < burstSize || runs[len(runs)-1].at < c.healed { // its clients have left
 		return
 	}
-	if took := runs[len(runs)-1].at - runs[len(runs)-burstSize].at; took > 2*burstSize/sharedRPS {
+	if took := runs[len(runs)-1].at - runs[len(runs)-burstSize].at; took > float64(len(c.sizes)+1)*burstSize/sharedRPS {
 		c.add(aboutService, "no-recovery-rate", false, region, "the last burst took", took)
 	}
 }

@@ -149,13 +149,19 @@ func (c *checker) checkInbox(events []event) {
 	}
 	during := c.faultsAt("", events[0].at, c.healed)
 	emptied, last := c.lostStores(during) > 0, make(map[string]int)
-	for _, e := range filter(ofKind(events, appendMessage), event.ok) {
+	acknowledged, epochs := filter(ofKind(events, appendMessage), event.ok), make(map[string]bool)
+	for _, e := range acknowledged {
+		epoch, _, _ := strings.Cut(e.text, "-")
+		epochs[epoch] = true
+	}
+	split := len(epochs) > 1 && during.include(partitions...) // it has started on both sides, and one is copied to the other
+	for _, e := range acknowledged {
 		writer, _, _ := strings.Cut(e.id, "-")
 		switch at := slices.Index(history, e.id); {
 		case at < 0:
 			c.add(aboutSessions, "append-lost", emptied, e)
 		case at < last[writer]:
-			c.add(aboutSessions, "append-reordered", emptied, e, history)
+			c.add(aboutSessions, "append-reordered", emptied || split, e, history)
 		default:
 			last[writer] = at
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
-// sharedRPS is the limit of metered.test, which the nodes of a region share.
+// sharedRPS is the limit of metered.test, which all regions share.
 const sharedRPS = 10
 
 // member is a node, with the state that its operator and its region's load balancer see.

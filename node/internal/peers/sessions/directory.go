@@ -20,6 +20,9 @@ const (
 	directoryPath = "/internal/transcripts/directory"
 	// listInterval is how often a place's list is read again, which drops its expired sessions.
 	listInterval = 10 * time.Minute
+	// listSettle is when the list of a place that has returned is read a second time. Until both sides have noticed the
+	// return, either may start a session that the other has.
+	listSettle = 10 * time.Second
 	// listRetry is the wait after a place has not given its list.
 	listRetry = 5 * time.Second
 	// listPage fits into a response.
@@ -237,6 +240,7 @@ func (s *Service) serveDirectory(r *http.Request, m directoryMessage) (response 
 type lister struct {
 	*Service
 	due        map[string]time.Time
+	readBefore map[string]bool // since the place was last absent
 	enrolledAt time.Time
 }
 
@@ -252,10 +256,10 @@ func (l *lister) refresh(ctx context.Context) (doubled []transcript.Key) {
 		return nil
 	}
 	reads := make(map[string]func() ([]uint64, error))
+	present := map[string]bool{l.NodeID: true}
 	plan := func(place string, peers Peers, id string, searched *searcher) {
-		if _, silent := searched.silentSince(id); silent { // its list is read again when it returns
-			delete(l.due, place)
-		} else if !time.Now().Before(l.due[place]) {
+		_, silent := searched.silentSince(id)
+		if present[place] = !silent; !silent && !time.Now().Before(l.due[place]) {
 			reads[place] = func() ([]uint64, error) { return readList(ctx, peers, id, place != id) }
 		}
 	}
@@ -267,6 +271,8 @@ func (l *lister) refresh(ctx context.Context) (doubled []transcript.Key) {
 			plan(id, l.Members, id, l.members)
 		}
 	}
+	maps.DeleteFunc(l.due, func(place string, _ time.Time) bool { return !present[place] }) // it is read when it returns
+	maps.DeleteFunc(l.readBefore, func(place string, _ bool) bool { return !present[place] })
 	began := time.Now()
 	lists, failed := exchange.AskAll(exchange.List{IDs: slices.Collect(maps.Keys(reads))},
 		func(place string) ([]uint64, error) { return reads[place]() })
@@ -285,6 +291,10 @@ func (l *lister) refresh(ctx context.Context) (doubled []transcript.Key) {
 	for place, list := range lists {
 		l.directory.replace(place, list, began)
 		l.due[place] = began.Add(listInterval)
+		if !l.readBefore[place] {
+			l.due[place] = began.Add(listSettle)
+		}
+		l.readBefore[place] = true
 	}
 	if len(lists) == 0 && began.Before(l.due[l.NodeID]) {
 		return nil

@@ -21,14 +21,15 @@ const splitPage = 100
 // have been copied to each other transcript.
 type split map[counterpart]protocol.Cursor
 
+// counterpart is another transcript. One that has moved counts as new, because its new node must learn of the split.
 type counterpart struct {
 	route
-	epoch uint64
+	epoch, moves uint64
 }
 
 // keepDirectory reads the other places' lists, and copies between the transcripts of split sessions, until ctx ends.
 func (s *Service) keepDirectory(ctx context.Context) {
-	lists := &lister{Service: s, due: make(map[string]time.Time)}
+	lists := &lister{Service: s, due: make(map[string]time.Time), readBefore: make(map[string]bool)}
 	splits := make(map[transcript.Key]split)
 	if !s.shared() {
 		lists.listOwn(ctx)
@@ -68,7 +69,7 @@ func (s *Service) mend(ctx context.Context, keys []transcript.Key, splits map[tr
 			continue
 		}
 		for _, c := range others {
-			other := counterpart{c.route, c.Epoch}
+			other := counterpart{c.route, c.Epoch, c.Moves}
 			if at := splits[key][other]; at != own.At(own.Newest) {
 				splits[key][other] = s.mendWith(ctx, own, at, c)
 			}
