@@ -224,6 +224,12 @@ func (s *Service) serveDirectory(r *http.Request, m directoryMessage) (response 
 	if s.shared() && !strings.HasPrefix(m.Place, membership.RegionSeparator) {
 		m.Place = s.NodeID
 	}
+	held, _ := s.directory.find(m.Keys)
+	for _, e := range held {
+		if e.Place == s.NodeID && m.Place != s.NodeID { // it has moved, or both have started it
+			s.reportedSplits.Store(e.Key, nil)
+		}
+	}
 	s.directory.add(m.Place, m.Keys)
 	if m.WholeRegion {
 		ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)

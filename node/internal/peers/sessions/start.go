@@ -18,7 +18,10 @@ const (
 	rivalPoll = 10 * time.Millisecond
 )
 
-var errRival = errors.New("another node is starting the session")
+var (
+	errRival = errors.New("another node is starting the session")
+	errStore = errors.New("the transcript store is unavailable")
+)
 
 // intents are the sessions that this node will start unless its search finds them. A node adds its intent before it
 // searches, and reports it to every search. So of two nodes, at least one sees the other, and a node starts a session
@@ -87,7 +90,13 @@ func (s *Service) withRoute(ctx context.Context, h handshake, use func(route) er
 	defer intend(0)
 	deadline, yields := time.Now().Add(moveWait), false
 	for {
-		if s.shared() && s.isHere(ctx, key, h) {
+		switch here, err := s.isHere(ctx, key, h); {
+		case err != nil && h.isChange: // if the store came back meanwhile, it would start a session that another region has
+			return errStore
+		case err != nil: // a socket may go on unrecorded, and be recorded here later
+			s.reportedSplits.Store(key, nil)
+			fallthrough
+		case here:
 			return use(route{member: s.NodeID})
 		}
 		if h.starts && !yields {
@@ -118,14 +127,13 @@ func (s *Service) withRoute(ctx context.Context, h handshake, use func(route) er
 	}
 }
 
-// isHere reports whether the members' shared store has a session. So it does if there is no other store, or if it
-// fails, which the caller will then notice.
-func (s *Service) isHere(ctx context.Context, key transcript.Key, h handshake) bool {
-	if len(s.regionIDs()) == 0 {
-		return true
+// isHere reports whether the members share a store that has a session. So it does if there is no other store.
+func (s *Service) isHere(ctx context.Context, key transcript.Key, h handshake) (bool, error) {
+	if !s.shared() || len(s.regionIDs()) == 0 {
+		return s.shared(), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
 	found, err := s.Finder.Find(ctx, []transcript.Key{key})
-	return err != nil || len(found) > 0 && (h.epoch == 0 || found[0].Epoch >= h.epoch)
+	return len(found) > 0 && (h.epoch == 0 || found[0].Epoch >= h.epoch), err
 }
