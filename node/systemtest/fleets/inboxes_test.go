@@ -149,13 +149,10 @@ func (c *checker) checkInbox(events []event) {
 	}
 	during := c.faultsAt("", events[0].at, c.healed)
 	emptied, last := c.lostStores(during) > 0, make(map[string]int)
-	acknowledged, epochs := filter(ofKind(events, appendMessage), event.ok), make(map[string]bool)
-	for _, e := range acknowledged {
-		epoch, _, _ := strings.Cut(e.text, "-")
-		epochs[epoch] = true
-	}
-	split := len(epochs) > 1 && during.include(partitions...) // it has started on both sides, and one is copied to the other
-	for _, e := range acknowledged {
+	// Both sides of a partition may start the session. Each then gets the other's messages after its own.
+	appends := ofKind(events, appendMessage)
+	split := appends != nil && c.faultsAt("", appends[0].at, appends[len(appends)-1].at).include(partitions...)
+	for _, e := range filter(appends, event.ok) {
 		writer, _, _ := strings.Cut(e.id, "-")
 		switch at := slices.Index(history, e.id); {
 		case at < 0:
