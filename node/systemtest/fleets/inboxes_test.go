@@ -151,7 +151,7 @@ func (c *checker) checkInbox(events []event) {
 	emptied, last := c.lostStores(during) > 0, make(map[string]int)
 	// Both sides of a partition may start the session. Each then gets the other's messages after its own.
 	appends := ofKind(events, appendMessage)
-	split := appends != nil && c.faultsAt("", appends[0].at, appends[len(appends)-1].at).include(partitions...)
+	split := len(appends) > 0 && c.faultsAt("", appends[0].at, appends[len(appends)-1].at).include(partitions...)
 	for _, e := range filter(appends, event.ok) {
 		writer, _, _ := strings.Cut(e.id, "-")
 		switch at := slices.Index(history, e.id); {

@@ -261,24 +261,7 @@ func (l *lister) refresh(ctx context.Context) (doubled []transcript.Key) {
 	if l.shared() && len(l.regionIDs()) == 0 {
 		return nil
 	}
-	reads := make(map[string]func() ([]uint64, error))
-	present := map[string]bool{l.NodeID: true}
-	plan := func(place string, peers Peers, id string, searched *searcher) {
-		_, silent := searched.silentSince(id)
-		if present[place] = !silent; !silent && !time.Now().Before(l.due[place]) {
-			reads[place] = func() ([]uint64, error) { return readList(ctx, peers, id, place != id) }
-		}
-	}
-	for _, region := range l.regionIDs() {
-		plan(regionPlace(region), l.Regions, region, l.regions)
-	}
-	for _, id := range l.Members.PeerIDs() {
-		if !l.shared() {
-			plan(id, l.Members, id, l.members)
-		}
-	}
-	maps.DeleteFunc(l.due, func(place string, _ time.Time) bool { return !present[place] }) // it is read when it returns
-	maps.DeleteFunc(l.readBefore, func(place string, _ bool) bool { return !present[place] })
+	reads := l.dueReads(ctx)
 	began := time.Now()
 	lists, failed := exchange.AskAll(exchange.List{IDs: slices.Collect(maps.Keys(reads))},
 		func(place string) ([]uint64, error) { return reads[place]() })
@@ -313,6 +296,29 @@ func (l *lister) refresh(ctx context.Context) (doubled []transcript.Key) {
 		}
 	}
 	return doubled
+}
+
+// dueReads returns a function for each place whose list is due.
+func (l *lister) dueReads(ctx context.Context) map[string]func() ([]uint64, error) {
+	reads := make(map[string]func() ([]uint64, error))
+	present := map[string]bool{l.NodeID: true}
+	plan := func(place string, peers Peers, id string, searched *searcher) {
+		_, silent := searched.silentSince(id)
+		if present[place] = !silent; !silent && !time.Now().Before(l.due[place]) {
+			reads[place] = func() ([]uint64, error) { return readList(ctx, peers, id, place != id) }
+		}
+	}
+	for _, region := range l.regionIDs() {
+		plan(regionPlace(region), l.Regions, region, l.regions)
+	}
+	for _, id := range l.Members.PeerIDs() {
+		if !l.shared() {
+			plan(id, l.Members, id, l.members)
+		}
+	}
+	maps.DeleteFunc(l.due, func(place string, _ time.Time) bool { return !present[place] }) // it is read when it returns
+	maps.DeleteFunc(l.readBefore, func(place string, _ bool) bool { return !present[place] })
+	return reads
 }
 
 func (l *lister) listOwn(ctx context.Context) (keys []transcript.Key) {
