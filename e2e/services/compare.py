@@ -10,6 +10,7 @@ import aws
 import full_disk
 import gitea
 import mcp_checks
+import mcp_restart
 import package_index
 import refusals
 import report
@@ -22,6 +23,7 @@ ARMS = {0: "Directly", 1: "One node", 3: "Three nodes"}
 
 SCENARIOS: dict[str, Callable[[Arm], Awaitable[None]]] = {
     "mcp": mcp_checks.run,
+    "mcp-restart": mcp_restart.run,
     "gitea": gitea.run,
     "disk": full_disk.run,
     "pip": package_index.run,

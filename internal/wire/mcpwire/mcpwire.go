@@ -5,7 +5,8 @@
 // and the official servers put the session in that URL's query.
 //
 // Revision 2026-07-28 has no sessions. A server that needs the user's input returns a request state, which the client
-// echoes in a second request. By default, the SDK for Python seals it with a key that only that process has.
+// echoes in a second request. By default, the SDK for Python seals it with a key that only that process has. A tool
+// may also return a task, which the client polls. This package calls both a handle.
 package mcpwire
 
 import (

@@ -89,6 +89,8 @@ type Call struct {
 	Verbatim bool
 	// HoldErrors keeps an error response from Sink, unless it states a large size, so that the caller can still send the request elsewhere.
 	HoldErrors bool
+	// Hold, if not nil, reports whether to keep any other response from Sink. It may read ahead in the body.
+	Hold func(*http.Response) bool
 	// Inference marks a request to a model API. A rejection that its 200 reports before any output becomes the Outcome's status,
 	// headers and body, unless a client has already got the response's start.
 	Inference bool
@@ -177,7 +179,7 @@ func (d *Dispatcher) exchange(ctx context.Context, c *Call, o *Outcome) error {
 		o.ErrorInBody = llm.Judge(c.URL, resp.StatusCode, resp.Header, nil) != ""
 	}
 	smallError := resp.StatusCode >= http.StatusBadRequest && resp.ContentLength <= sink.Window
-	held := c.HoldErrors && smallError
+	held := c.HoldErrors && smallError || c.Hold != nil && c.Hold(resp)
 	relayed := c.Sink != nil && !held && relayable(resp) && c.Sink.Offer(resp, d.limit)
 	return d.read(resp, c, body, o, relayed)
 }

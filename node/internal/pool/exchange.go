@@ -52,6 +52,9 @@ func (l *lease) Prepare(c *dispatch.Call) {
 	}
 	l.renameModel(c)
 	c.Observe, c.HoldErrors, c.Once = l.Observe, true, l.resendsElsewhere
+	if l.want.Call.NamesState() && l.isMCPWithoutSession() {
+		c.Hold = l.rejectsHandle
+	}
 	if l.crossing != nil {
 		l.prepareHop(c)
 	} else {
@@ -107,6 +110,9 @@ func pathOf(url string) string {
 func (l *lease) refusalIn(out dispatch.Outcome) modelapi.Refusal {
 	call := l.want.Call
 	complete := out.Class == "" && !out.Truncated
+	if complete && l.lacksState && out.Status == http.StatusOK {
+		return modelapi.UnknownID
+	}
 	readableError := complete && out.Status >= http.StatusBadRequest
 	if call == nil || !readableError {
 		return modelapi.NoRefusal

@@ -98,7 +98,7 @@ func keysOf(q *job.Request, content []byte) (keys []issuers.Key) {
 	return keys
 }
 
-// sessionOf returns the MCP session that a request names, or "". A request state counts as a session of one request.
+// sessionOf returns the MCP session that a request names, or "". A task or a request state counts as a session.
 func sessionOf(q *job.Request, content []byte) string {
 	if q.Call.Model != "" {
 		return ""
@@ -109,8 +109,8 @@ func sessionOf(q *job.Request, content []byte) string {
 	if id := mcpwire.SessionInQuery(q.URL); id != "" && mcpwire.KindOf(content) != mcpwire.Other {
 		return id
 	}
-	if version, _ := q.Header(mcpwire.VersionHeader); mcpwire.IsSessionless(version) {
-		return mcpwire.RequestState(content)
+	if version, _ := q.Header(mcpwire.VersionHeader); version != "" {
+		return mcpwire.Handle(content)
 	}
 	return ""
 }
@@ -187,17 +187,31 @@ func (l *lease) FoundID(id string) { l.found(issuers.OfID(id)) }
 // FoundContent implements modelapi.StateRecorder.
 func (l *lease) FoundContent(mark string) { l.found(issuers.OfContent(mark)) }
 
-// watchSession records the MCP session or the request state that a successful response issues.
+// watchSession records the MCP session, task or request state that a successful response issues.
 func (l *lease) watchSession(resp *http.Response) {
-	isSessionless := func(h job.Header) bool { return h.Name == mcpwire.VersionHeader && mcpwire.IsSessionless(h.Value) }
-	switch id := resp.Header.Get(mcpwire.SessionHeader); {
-	case id != "":
+	if id := resp.Header.Get(mcpwire.SessionHeader); id != "" {
 		l.foundSession(id)
-	case slices.ContainsFunc(l.clientHeaders, isSessionless):
-		mcpwire.WatchRequestState(resp, l.foundSession)
-	case strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream"):
+		return
+	}
+	if l.isMCPWithoutSession() {
+		mcpwire.WatchHandles(resp, l.foundSession)
+	}
+	if strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream") {
 		mcpwire.WatchEndpoint(resp, l.foundSession)
 	}
+}
+
+func (l *lease) isMCPWithoutSession() bool {
+	has := func(name string) bool {
+		return slices.ContainsFunc(l.clientHeaders, func(h job.Header) bool { return h.Name == name })
+	}
+	return has(mcpwire.VersionHeader) && !has(mcpwire.SessionHeader) && mcpwire.SessionInQuery(l.url) == ""
+}
+
+// rejectsHandle is the dispatch.Call.Hold of a call that names an MCP task or request state.
+func (l *lease) rejectsHandle(resp *http.Response) bool {
+	l.lacksState = mcpwire.RejectsHandle(resp)
+	return l.lacksState
 }
 
 // foundSession may be called after the lease has ended.

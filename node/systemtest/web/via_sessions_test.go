@@ -223,7 +223,7 @@ func TestSecondRoundReachesItsServerFromAnyMember(t *testing.T) {
 		for _, r.Node = range r.Nodes {
 			r.LoadYAML(path, `routes: {api: {urls: ["http://a.test", "http://b.test"], health_path: /up}}`)
 		}
-		askForInput(r.Fleet.Target("a.test"), 200) // an error in a 200 starts no search
+		askForInput(r.Fleet.Target("a.test"), 200)
 		askForInput(r.Fleet.Target("b.test"), 200)
 		firstRounds(r.Stage, 2)
 		time.Sleep(10 * time.Second)
@@ -235,15 +235,82 @@ func TestSecondRoundReachesItsServerFromAnyMember(t *testing.T) {
 }
 
 func TestSecondRoundFindsItsServerAfterARestart(t *testing.T) {
-	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		askForInput(s.Fleet.Target("a.test"), 400)
-		askForInput(s.Fleet.Target("b.test"), 400)
-		rounds := firstRounds(s, 6)
-		s.Node.Stop()
-		s.Node.Start()
-		for _, params := range rounds {
-			sendRound(s, params).Want(t, 200, "complete")
+	for _, refusal := range []int{200, 400} {
+		fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+			askForInput(s.Fleet.Target("a.test"), refusal)
+			askForInput(s.Fleet.Target("b.test"), refusal)
+			rounds := firstRounds(s, 6)
+			s.Node.Stop()
+			s.Node.Start()
+			for _, params := range rounds {
+				sendRound(s, params).Want(t, 200, "complete")
+			}
+			sendRound(s, `{"requestState": "invented"}`).Want(t, refusal, "-32602")
+		}, fixture.RouteWithTwoURLs(2))
+	}
+}
+
+// runTasks makes a server start a task for each call, and reject the tasks of others in an event. It counts those.
+func runTasks(server *nodetest.Server, rejected *atomic.Int32) {
+	var issued atomic.Int32
+	server.Answer(func(r nodetest.Request) nodetest.Reply {
+		switch body := string(r.Body); {
+		case !strings.Contains(body, "taskId"):
+			return nodetest.Text(fmt.Sprintf(`{"result": {"taskId": "%s-%d"}}`, server.Address, issued.Add(1)))
+		case strings.Contains(body, server.Address):
+			return nodetest.Text("working")
 		}
-		sendRound(s, `{"requestState": "invented"}`).Want(t, 400, "-32602")
+		rejected.Add(1)
+		const events = "id: 1\ndata:\n\nevent: message\r\ndata: {\"error\": {\"code\": -32602}}\r\n\r\n"
+		return nodetest.Status(200).Body(events).With("Content-Type", "text/event-stream")
+	})
+}
+
+func pollTask(s *fixture.Stage, params string) *fixture.ViaCall {
+	message := `{"jsonrpc":"2.0","id":1,"method":"tasks/get","params":` + params + `}`
+	return s.PostPlain("/mcp", message, "Mcp-Protocol-Version", "2025-11-25")
+}
+
+func TestTaskStaysWithItsServerThroughARestart(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		var rejected atomic.Int32
+		runTasks(s.Fleet.Target("a.test"), &rejected)
+		runTasks(s.Fleet.Target("b.test"), &rejected)
+		tasks := firstRounds(s, 6)
+		for _, mayReject := range []int{0, len(tasks)} {
+			for _, params := range slices.Repeat(tasks, 3) {
+				pollTask(s, params).Want(t, 200, "working")
+			}
+			if got := int(rejected.Load()); got > mayReject {
+				t.Errorf("%d polls reached another server, want at most %d", got, mayReject)
+			}
+			s.Node.Stop()
+			s.Node.Start()
+		}
+		pollTask(s, `{"taskId": "invented"}`).Want(t, 200, "-32602")
+	}, fixture.RouteWithTwoURLs(2))
+}
+
+func TestTaskIsFoundInAnotherRegion(t *testing.T) {
+	fixture.PlaySpill(t, fixture.ThreeRegions(), func(t *testing.T, s *fixture.SpillFleet) {
+		for _, server := range s.GPUs {
+			runTasks(server, new(atomic.Int32))
+		}
+		for _, params := range firstRounds(s.At("ams"), 2) {
+			pollTask(s.Stage, params).Want(t, 200, "working")
+		}
+	})
+}
+
+func TestInvalidParametersInASessionReachOneServer(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		var rejected atomic.Int32
+		runTasks(s.Fleet.Target("a.test"), &rejected)
+		runTasks(s.Fleet.Target("b.test"), &rejected)
+		const message = `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"taskId":1}}`
+		s.PostPlain("/mcp", message, "Mcp-Protocol-Version", "2025-11-25", "Mcp-Session-Id", "s").Want(t, 200, "-32602")
+		if got := rejected.Load(); got != 1 {
+			t.Errorf("%d servers got the call", got)
+		}
 	}, fixture.RouteWithTwoURLs(2))
 }
