@@ -59,7 +59,8 @@ func (a *attempt) send() (*http.Response, error) {
 		}
 	}
 	a.client.dialer.resume(a.url, via)
-	if to, ok := endpointOf(a.url); ok && !via.forward && !a.request.WebSocket {
+	to, pooled := endpointOf(a.url)
+	if pooled = pooled && !via.forward && !a.request.WebSocket; pooled {
 		a.transport = nil
 		if resp, err := a.sendHTTP1(to); !errors.Is(err, errUseHTTP2) {
 			return resp, err
@@ -69,15 +70,37 @@ func (a *attempt) send() (*http.Response, error) {
 		a.transportHost = via.proxy.Host
 	}
 	a.transport = a.client.transports.forHost(a.transportHost)
-	return a.roundTrip(via)
+	resp, err := a.roundTrip(via)
+	if err != nil && pooled && errorContains(err, textsNeedsHTTP1) {
+		return a.fallBackToHTTP1(to, err)
+	}
+	return resp, err
+}
+
+// fallBackToHTTP1 handles HTTP_1_1_REQUIRED, with which IIS rejects a path that has Windows authentication or client
+// certificates. It sends the request again, unless a GOAWAY has left open whether the server processed it.
+func (a *attempt) fallBackToHTTP1(to endpoint, refusal error) (*http.Response, error) {
+	a.client.pool.requireHTTP1(to)
+	if a.request.Upload != nil || errorContains(refusal, textsClosed) {
+		return nil, refusal
+	}
+	a.clearConn()
+	a.transport = nil
+	to.onlyHTTP1 = true
+	resp, err := a.exchange(to)
+	if errors.Is(err, errUseHTTP2) {
+		err = refusal
+	}
+	return resp, err
 }
 
 // sendHTTP1 sends the request through the connection pool, or returns errUseHTTP2.
 func (a *attempt) sendHTTP1(to endpoint) (resp *http.Response, err error) {
-	if err = errUseHTTP2; !a.client.pool.usesHTTP2(to) {
+	chosen, needsHTTP1 := a.client.pool.usesHTTP2(to)
+	if err = errUseHTTP2; !chosen {
 		resp, err = a.exchange(to)
 	}
-	if errors.Is(err, errUseHTTP2) && a.needsOwnConn() {
+	if errors.Is(err, errUseHTTP2) && (needsHTTP1 || a.needsOwnConn()) {
 		to.onlyHTTP1 = true
 		return a.exchange(to)
 	}

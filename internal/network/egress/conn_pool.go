@@ -41,6 +41,7 @@ type hostConns struct {
 	waiters     []waiter       // oldest first
 	evictedAt   time.Time      // when evictHost last closed them
 	http2UsedAt time.Time      // time of the last request, if the host chose HTTP/2; otherwise zero
+	needsHTTP1  bool           // the host chose HTTP/2, and then sent HTTP_1_1_REQUIRED
 	keepAlive   keepAlive
 	pinning     pinning
 }

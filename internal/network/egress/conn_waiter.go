@@ -127,16 +127,27 @@ func (p *connPool) markHTTP2(to endpoint) {
 
 // usesHTTP2 reports whether a host has chosen HTTP/2. The pool remembers the choice until the host has had no request for
 // idleConnTimeout, which is also when the transport closes the host's connections.
-func (p *connPool) usesHTTP2(to endpoint) bool {
+func (p *connPool) usesHTTP2(to endpoint) (chosen, needsHTTP1 bool) {
 	if !to.secure {
-		return false
+		return false, false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	h := p.hosts[to]
 	if h == nil || h.http2UsedAt.IsZero() {
-		return false
+		return false, false
 	}
 	h.http2UsedAt = time.Now()
-	return true
+	return true, h.needsHTTP1
+}
+
+// requireHTTP1 records that a host has sent HTTP_1_1_REQUIRED.
+func (p *connPool) requireHTTP1(to endpoint) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.closed {
+		h := p.hostEntry(to)
+		h.http2UsedAt = time.Now()
+		h.needsHTTP1 = true
+	}
 }

@@ -115,6 +115,7 @@ var (
 	textsCompression = []string{"connection error: COMPRESSION_ERROR"}
 	textsProtocol    = []string{"connection error: PROTOCOL_ERROR"}
 	textsRejected    = []string{"http2: Transport received GOAWAY from server"}
+	textsNeedsHTTP1  = []string{"HTTP_1_1_REQUIRED"}
 	textsReset       = []string{"http2: client connection lost", "http2: client connection force closed", "stream error: "}
 	textsClosed      = []string{"server closed idle connection", "http2: server sent GOAWAY and closed", "http2: client conn "}
 	textsTruncated   = []string{"unexpected EOF reading trailer"}

@@ -63,7 +63,9 @@ func tlsConfig(base *tls.Config) *tls.Config {
 	if base == nil {
 		base = &tls.Config{MinVersion: tls.VersionTLS12}
 	}
-	return base.Clone()
+	cfg := base.Clone()
+	cfg.Renegotiation = tls.RenegotiateFreelyAsClient // IIS asks for an optional certificate after it has read the path
+	return cfg
 }
 
 // tripContext is the context of a request in the transport. It carries the attempt to the transport's hooks.

@@ -100,6 +100,7 @@ func (h *handshake) RoundTrip(r *http.Request) (*http.Response, error) {
 	if secure {
 		config := cmp.Or(h.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
 		config.ServerName = host
+		config.Renegotiation = tls.RenegotiateFreelyAsClient // IIS asks for a certificate after the request
 		config.RootCAs = cmp.Or(config.RootCAs, h.Authorities.Pool())
 		conn = tls.Client(raw, config)
 	}

@@ -6,6 +6,7 @@ package intercept
 
 import (
 	"bytes"
+	"crypto/tls"
 	"io"
 	"log/slog"
 	"net/http"
@@ -65,6 +66,7 @@ func NewProxy(s Settings, upstream *httpproxy.Config, serveCall CallHandler) (*P
 		transport: &http.Transport{
 			Proxy:             func(r *http.Request) (*url.URL, error) { return proxyFor(r.URL) },
 			ForceAttemptHTTP2: true, DisableCompression: true,
+			TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12, Renegotiation: tls.RenegotiateFreelyAsClient},
 		},
 	}, nil
 }

@@ -2,6 +2,7 @@ package pilot
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -32,6 +33,7 @@ type meteredAttempt struct {
 func (p *pilot) startMeter(ctx context.Context) (*meter, error) {
 	m := &meter{transport: &http.Transport{
 		DialContext: p.env.Deps.Dial, ForceAttemptHTTP2: true, DisableCompression: true, MaxIdleConnsPerHost: maxRequests,
+		TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12, Renegotiation: tls.RenegotiateFreelyAsClient},
 	}}
 	var err error
 	m.server, err = loopback.Serve(ctx, p.env.Deps, &httputil.ReverseProxy{
