@@ -66,6 +66,9 @@ func spansLines(head []byte) bool {
 	return string(bytes.TrimSpace(first)) == "{" || err == nil && bytes.Contains(value, []byte("\n"))
 }
 
+// SetLimit changes how many bytes the next values may have.
+func (v *Values) SetLimit(limit int) { v.limit = limit }
+
 // Lines reports whether each call of Next reads one line.
 func (v *Values) Lines() bool { return v.dec == nil }
 

@@ -53,6 +53,8 @@ func response(status int, body string) batchwire.Result {
 
 func TestBadInputIsRefusedBeforeAnythingIsSent(t *testing.T) {
 	good := openAILine("a", "x")
+	const row = `{"text":"a"}` + "\n"
+	longRow := `{"text":"a","other":"` + strings.Repeat("a", maxLineBytes) + `"}`
 	for _, c := range []struct {
 		file   string
 		prompt Prompt
@@ -69,6 +71,8 @@ func TestBadInputIsRefusedBeforeAnythingIsSent(t *testing.T) {
 		{good + `{"custom_id":"b","url":"/v1/embeddings","body":{}}`, Prompt{}, "line 2: url must be the batch's endpoint"},
 		{`{"custom_id":"b","url":"https://example.com/v1/x","body":{}}`, Prompt{}, "url must be a path"},
 		{good + strings.Repeat(" ", maxLineBytes+1), Prompt{}, "line 2: the line must have at most 33554432 bytes"},
+		{row + longRow, summarize, "line 2: the line must have at most 33554432 bytes"},
+		{longRow, summarize, "line 1: a row must have at most 33554432 bytes"},
 		{"id,text\n1,a,b\n2,c\n3\n", summarize, "got 3; put a field that contains ',' in quotes\n  line 4: "},
 		{"text\na\n", Prompt{Model: "m", Template: "{{text}}"}, "--prompt must name a column"},
 	} {

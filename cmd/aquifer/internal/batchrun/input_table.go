@@ -63,7 +63,7 @@ func newTableSource(file *bufio.Reader, encoding textfile.Encoding, p Prompt) (_
 		return nil, fmt.Errorf("--prompt must name a column in single braces, as in 'Summarize: {text}', got %.64q", p.Template)
 	}
 	s.table, err = openTable(file, encoding, columns, maxLineBytes)
-	if err != nil && p.Template == "" && !isEncodingError(err) {
+	if err != nil && p.Template == "" && !isEncodingError(err) && !errors.Is(err, errFarValue) {
 		err = fmt.Errorf("%w; name another column with --prompt '{name}'", err)
 	}
 	if sheet, ok := s.table.(*workbookReader); ok && err == nil {

@@ -36,6 +36,7 @@ type outputLine struct {
 // but a workbook's.
 func (in *input) chooseFormat(src source, o Options) error {
 	named, actual := kindOfName(o.Output), linesFile
+	var columns int
 	switch src := src.(type) {
 	case *jsonSource:
 		in.format, in.native = src.format, src.format
@@ -45,6 +46,7 @@ func (in *input) chooseFormat(src source, o Options) error {
 	case *tableSource:
 		f := src.outputFormat(o.Output)
 		in.format, actual = f, f.kind
+		columns = len(f.ownColumns())
 	}
 	_, notFound := os.Stat(o.Output)
 	switch {
@@ -52,6 +54,9 @@ func (in *input) chooseFormat(src source, o Options) error {
 		return invalid("--output must be CSV, JSON or .xlsx, got the Parquet file %s; pandas converts it with to_parquet", o.Output)
 	case actual == workbookFile && in.lines >= excelize.TotalRows:
 		return invalid("an .xlsx output must have fewer than %d rows, got %d; name a CSV file", excelize.TotalRows, in.lines)
+	case actual == workbookFile && columns > excelize.MaxColumns:
+		return invalid("an .xlsx output must have at most %d columns, got %d; delete the input's last columns, "+
+			"or name a CSV file", excelize.MaxColumns, columns)
 	case actual == workbookFile && in.endpoint != chatEndpoint && in.endpoint != messagesEndpoint:
 		return invalid("an .xlsx output needs chat requests, got %s; name a .jsonl file", in.endpoint)
 	case named != "" && named != actual, strings.HasSuffix(strings.ToLower(o.Output), ".xls"):

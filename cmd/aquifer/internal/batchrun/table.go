@@ -106,7 +106,7 @@ func openTable(file *bufio.Reader, encoding textfile.Encoding, columns []string,
 	}
 	head, _ := text.Peek(4096)
 	if jsonStart.Match(head) {
-		return newJSONReader(text, columns[0]), nil
+		return newJSONReader(text, columns[0], limit), nil
 	}
 	first, rest, _ := strings.Cut(string(head), "\n")
 	table, err := newCSVReader(text, columns, limit)

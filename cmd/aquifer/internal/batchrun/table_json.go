@@ -15,10 +15,14 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 )
 
+// maxTableBytes bounds a file's first value, which may be the whole table.
+const maxTableBytes = 256 << 20
+
 // jsonReader reads objects as rows: from lines, from an array, or from one object that holds the whole table.
 type jsonReader struct {
 	values  *textfile.Values
 	wanted  string // a column that each row should have
+	limit   int    // of a row, in bytes
 	names   []string
 	indexes map[string]int // of names
 	count   int
@@ -26,8 +30,9 @@ type jsonReader struct {
 	nested  bool       // the file so far is one object whose members all look like columns
 }
 
-func newJSONReader(text *bufio.Reader, wanted string) *jsonReader {
-	return &jsonReader{values: textfile.NewValues(textfile.FromPython(text), maxResultBytes), wanted: wanted, indexes: make(map[string]int)}
+func newJSONReader(text *bufio.Reader, wanted string, limit int) *jsonReader {
+	values := textfile.NewValues(textfile.FromPython(text), max(limit, maxTableBytes))
+	return &jsonReader{values: values, wanted: wanted, limit: limit, indexes: make(map[string]int)}
 }
 
 func (r *jsonReader) columns() []string { return r.names }
@@ -51,7 +56,10 @@ func (r *jsonReader) next() (row []cell, line int, err error) {
 		} else if err != nil {
 			return nil, r.count, badLineError{explainJSON(err)}
 		}
-		r.queued = r.rowsOf(object)
+		r.values.SetLimit(r.limit)
+		if r.queued = r.rowsOf(object); len(r.queued) == 1 && len(text) > r.limit {
+			return nil, r.count, fmt.Errorf("a row must have at most %d bytes, got %d", r.limit, len(text))
+		}
 		r.nested = r.count == 1 && len(r.queued) == 1 && !slices.ContainsFunc(r.queued[0], isSingleValue)
 	}
 	for _, m := range r.queued[0] {

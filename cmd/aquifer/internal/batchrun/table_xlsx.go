@@ -59,11 +59,17 @@ func newWorkbookReader(file io.Reader, columns []string) (*workbookReader, error
 		if visible, _ := book.GetSheetVisible(sheet); !visible {
 			continue
 		}
-		rows, err := book.GetRows(sheet)
+		rows, err := firstRows(book, sheet)
+		header := findHeader(rows, columns)
+		if err == nil && header > 0 {
+			if err = dropFarCells(book, sheet); err == nil {
+				rows, err = book.GetRows(sheet)
+			}
+		}
 		if err != nil {
 			return nil, fmt.Errorf("sheet %q: %w", sheet, err)
 		}
-		if header := findHeader(rows, columns); header > 0 {
+		if header > 0 {
 			r := &workbookReader{book: book, sheet: sheet, rows: rows, header: header, line: header, names: rows[header-1]}
 			r.formats = newNumberFormats(book)
 			if calc, _ := book.GetCalcProps(); calc.FullCalcOnLoad != nil {
@@ -82,9 +88,25 @@ func newWorkbookReader(file io.Reader, columns []string) (*workbookReader, error
 	return nil, fmt.Errorf("a sheet must have the columns %q, got %.40q", columns, seen[:min(len(seen), 20)])
 }
 
+// firstRows returns the rows that may have the header.
+func firstRows(book *excelize.File, sheet string) (first [][]string, _ error) {
+	rows, err := book.Rows(sheet)
+	if err != nil {
+		return nil, err
+	}
+	for len(first) <= maxTitleRows && rows.Next() {
+		row, err := rows.Columns()
+		if err != nil { // GetRows also ends here
+			break
+		}
+		first = append(first, row)
+	}
+	return first, rows.Close()
+}
+
 // findHeader returns the line of the first row that has the columns, or 0. A single cell above a wider header is a title.
 func findHeader(rows [][]string, columns []string) (line int) {
-	for i, row := range rows[:min(len(rows), maxTitleRows+1)] {
+	for i, row := range rows {
 		lacks := func(name string) bool { return textfile.ColumnIndex(row, name) < 0 }
 		switch {
 		case slices.ContainsFunc(columns, lacks): // not the header

@@ -3,6 +3,7 @@ package batchrun
 import (
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -110,5 +111,40 @@ func TestFormulasNeedValues(t *testing.T) {
 	}
 	if w.run(fixture("libreoffice"), "3"); w.notes != nil {
 		t.Errorf("got the notes %q", w.notes)
+	}
+}
+
+// farWorkbook returns a workbook with a column "text", in which set has changed a cell of each row in the last column.
+func farWorkbook(rows int, set func(book *excelize.File, cell string)) string {
+	book, _ := excelize.OpenReader(strings.NewReader(formattedWorkbook("0", make([]float64, rows)...)))
+	for line := 2; line <= rows+1; line++ {
+		set(book, fmt.Sprint("XFD", line))
+	}
+	file, _ := book.WriteToBuffer()
+	return file.String()
+}
+
+func TestEmptyCellsFarFromTheTableAreNotLoaded(t *testing.T) {
+	input := farWorkbook(5, func(book *excelize.File, cell string) { _ = book.SetCellStyle("Sheet1", cell, cell, 1) })
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	r, err := newWorkbookReader(strings.NewReader(input), []string{"text"})
+	runtime.ReadMemStats(&after)
+	if err != nil || len(r.rows) != 6 {
+		t.Fatalf("got %v", err)
+	}
+	if got := after.TotalAlloc - before.TotalAlloc; got > 5<<20 {
+		t.Errorf("five rows took %d bytes", got)
+	}
+}
+
+func TestAStrayValueIsNamedBeforeAnythingIsSent(t *testing.T) {
+	for rows, want := range map[int]string{1: "got 16389; delete", 1000: "got a value in XFD2"} {
+		input := farWorkbook(rows, func(book *excelize.File, _ string) { _ = book.SetCellStr("Sheet1", "XFD2", "x") })
+		o := optionsFor(t, input, summarize)
+		o.Output += ".xlsx"
+		if _, err := DryRun(t.Context(), o); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%d rows: got %v, want %q", rows, err, want)
+		}
 	}
 }

@@ -1,0 +1,106 @@
+package batchrun
+
+import (
+	"bytes"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/xuri/excelize/v2"
+)
+
+// The library fills each row with cells up to its last one, of about 150 bytes each. A cell in column XFD thus costs
+// its row 2.5 MB.
+const (
+	// maxGap is how many columns may be missing before the empty cells at the end of a row.
+	maxGap = 16
+	// A table may span freeArea cells, and areaPerCell more for each cell that the file has.
+	freeArea    = 2 << 20
+	areaPerCell = 64
+)
+
+var errFarValue = errors.New("the values must form one table")
+
+// sheetPart returns the name and the XML of a sheet's part of the archive.
+func sheetPart(book *excelize.File, sheet string) (name string, content []byte) {
+	parts := make(map[string][]byte)
+	var links struct {
+		Relationship []struct {
+			ID     string `xml:"Id,attr"`
+			Target string `xml:",attr"`
+		}
+	}
+	for name, content := range book.Pkg.Range {
+		parts[name.(string)], _ = content.([]byte)
+		if strings.HasSuffix(name.(string), "workbook.xml.rels") {
+			_ = xml.Unmarshal(parts[name.(string)], &links) // the library has read it
+		}
+	}
+	for _, s := range book.WorkBook.Sheets.Sheet {
+		for _, link := range links.Relationship {
+			if s.Name == sheet && s.ID == link.ID {
+				name = path.Join("xl", strings.TrimPrefix(link.Target, "/xl"))
+			}
+		}
+	}
+	return name, parts[name]
+}
+
+// dropFarCells removes the empty cells that follow a row's values after a gap. It returns an error if a value is so far
+// from the others that the table would be nearly all gaps.
+func dropFarCells(book *excelize.File, sheet string) error {
+	name, content := sheetPart(book, sheet)
+	var (
+		kept               []byte // content[:copied], without those cells
+		copied, cut        int64  // cut is where they start in the current row, or 0
+		rows, cells        int
+		line, column, wide int
+		farthest           string
+	)
+	for d := xml.NewDecoder(bytes.NewReader(content)); ; {
+		at := d.InputOffset()
+		token, err := d.RawToken()
+		if err != nil { // the library reports a damaged sheet
+			break
+		}
+		if end, ok := token.(xml.EndElement); ok && end.Name.Local == "row" && cut > 0 {
+			kept = append(kept, content[copied:cut]...)
+			copied, cut = at, 0
+		}
+		switch start, _ := token.(xml.StartElement); start.Name.Local {
+		case "row":
+			rows++
+			line, column = line+1, 0
+		case "c":
+			cells++
+			previous := column
+			if column, line = positionOf(start, column+1, line); cut == 0 && column-previous > maxGap {
+				cut = at
+			}
+		case "v", "f", "is":
+			if cut = 0; column > wide {
+				wide = column
+				farthest, _ = excelize.CoordinatesToCellName(column, line)
+			}
+		}
+	}
+	if rows*wide > freeArea+areaPerCell*cells {
+		return fmt.Errorf("%w, got a value in %s, far from the others; delete it", errFarValue, farthest)
+	}
+	if copied > 0 {
+		book.Pkg.Store(name, append(kept, content[copied:]...))
+	}
+	return nil
+}
+
+// positionOf returns the position that a cell states, or else the given one.
+func positionOf(cell xml.StartElement, column, line int) (_, _ int) {
+	for _, attr := range cell.Attr {
+		if attr.Name.Local == "r" {
+			column, line, _ = excelize.CellNameToCoordinates(attr.Value) // the library reports an invalid name
+		}
+	}
+	return column, line
+}
