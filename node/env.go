@@ -2,12 +2,14 @@ package node
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"net/netip"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
@@ -126,4 +128,21 @@ func (r *bufferedRand) Read(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.source.Read(p)
+}
+
+// lastWrite returns when an earlier process last changed the store's files, or else the present. Call it before the
+// store is opened.
+func (e *env) lastWrite() time.Time {
+	paths := []string{e.cfg.DBPath, e.dataPath("wal")} // SQLite's
+	names, _ := e.deps.FS.List(e.cfg.DBPath)           // Pebble's
+	for _, name := range names {
+		paths = append(paths, e.dataPath(name))
+	}
+	var last time.Time
+	for _, path := range paths {
+		if info, err := e.deps.FS.Stat(path); err == nil && !info.IsDir() && info.ModTime().After(last) {
+			last = info.ModTime()
+		}
+	}
+	return cmp.Or(last, time.Now())
 }

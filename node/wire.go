@@ -37,12 +37,14 @@ func (n *instance) assemble(ctx context.Context, port string) (*parts, error) {
 	n.warnIfFewDescriptors()
 	n.warnIfLowMemory()
 	p := new(parts)
+	p.jobs.absences.Restart.Since = n.lastWrite()
 	restarts := n.newDowntime(&p.calls.Requests)
 	for _, build := range n.buildSteps(p, port) {
 		if err := build(ctx); err != nil {
 			return nil, errors.Join(err, n.close(p))
 		}
 	}
+	p.jobs.absences.Restart.Until = time.Now()
 	n.register(restarts)
 	return p, nil
 }

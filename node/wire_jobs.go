@@ -77,6 +77,7 @@ type jobParts struct {
 	hub        *events.Hub
 
 	undelivered undelivered.Log
+	absences    progress.Absences
 }
 
 // backlog returns the number of unfinished jobs, delayed or not, and of pending webhooks.
@@ -111,7 +112,7 @@ func (p *jobParts) longestWaitReason(j *job.Job, since time.Time) waitreason.Rea
 		return waitreason.Order
 	}
 	_, longest := p.queue.WaitReason(j.Lane(), j.ID, since)
-	return longest
+	return p.absences.Explain(j, since, time.Now(), longest)
 }
 
 // wakeScheduler notifies the scheduler of a retry. Retries form a cycle (scheduler, queue, runner, scheduler), so the runners

@@ -202,13 +202,19 @@ func (w *peerWiring) retireOrderKeys(deadline time.Time) error {
 	return nil
 }
 
+// takeOver stores and queues the jobs of a dead node.
+func (w *peerWiring) takeOver(ctx context.Context, work []store.Handed, bytes int64) ([]handoff.Verdict, error) {
+	w.jobs.absences.TookOver(seconds(w.cfg.Replication.TakeoverSeconds), time.Now())
+	return w.taker.Take(ctx, work, bytes)
+}
+
 // startReplication drops the jobs that other nodes have taken over, so that recovery does not queue them.
 func (w *peerWiring) startReplication(ctx context.Context) error {
 	if w.storage.replicator == nil {
 		return nil
 	}
 	node := replication.Node{
-		Take: w.taker.Take, Room: w.taker.Room, Release: w.taker.Lines.Release, Left: w.taker.Lines.Left,
+		Take: w.takeOver, Room: w.taker.Room, Release: w.taker.Lines.Release, Left: w.taker.Lines.Left,
 		Withdraw: w.withdraw, Scheduler: w.jobs.scheduler, Draining: w.draining.Load,
 	}
 	if w.cluster != nil {

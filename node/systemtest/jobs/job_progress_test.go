@@ -66,3 +66,30 @@ func TestAJobThatEndsInItsQueueKeepsItsWaitReason(t *testing.T) {
 		})
 	}
 }
+
+func TestAJobThatWaitedForItsNodeSaysSo(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, down time.Duration
+		want         string
+	}{
+		"a long outage":                {time.Second, 2 * time.Minute, "not_ready"},
+		"a short restart in a backlog": {30 * time.Second, 2 * time.Second, "rps"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+				var last string
+				for range 40 {
+					last = s.Submit()
+				}
+				time.Sleep(c.before)
+				s.Node.Kill(fixture.Deaths()[0])
+				time.Sleep(c.down)
+				s.Node.Start()
+				time.Sleep(time.Minute)
+				if got := s.Get(last).Progress; got.Phase != "finished" || got.WaitReason != c.want {
+					t.Errorf("got %+v, want the reason %q", got, c.want)
+				}
+			}, func(c *node.Config) { c.Targets.Default.RPS = 1 })
+		})
+	}
+}

@@ -4,7 +4,7 @@ import { h } from "../dom.js";
 
 const reasons = {
   paused: ["target is paused", "The target is paused, or all of its backends are."],
-  not_ready: ["node is not ready", "The node is starting or stopping."],
+  not_ready: ["node is not ready", "The job's node was down, or is starting or stopping."],
   disk_space: ["disk is full", "The node's disk has no room for more results."],
   pool_empty: ["pool has no members", "The job's pool has no members."],
   target_down: ["target is down", "The target is down, and its jobs wait for it."],
