@@ -5,7 +5,7 @@ import contextlib
 import os
 import random
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from pathlib import Path
 
 from fastmcp import Client
@@ -19,6 +19,7 @@ CLIENTS = 12
 SERVER = Path(__file__).with_name("mcp_task_server.py")
 
 Pause = Callable[[], Awaitable[None]]  # returns after the restart
+Visit = Callable[[str, str, Pause], Coroutine[None, None, object]]
 
 
 async def task(url: str, text: str, pause: Pause) -> object:
@@ -62,7 +63,7 @@ async def fronts(arm: Arm, backends: list[str]) -> AsyncIterator[Pause]:
         yield restart
 
 
-async def play(arm: Arm, backends: list[str], client: Callable[[str, str, Pause], Awaitable[object]]) -> str:
+async def play(arm: Arm, backends: list[str], client: Visit) -> str:
     barrier = asyncio.Barrier(CLIENTS + 1)
 
     async def pause() -> None:
