@@ -128,6 +128,7 @@ var endpoints = []struct {
 		"POST /internal/cluster/object-owners", "POST /internal/cluster/pauses", "POST /internal/cluster/reach",
 		"POST /internal/cluster/rebalance", "POST /internal/cluster/replication", "POST /internal/cluster/traffic",
 		"POST /internal/cluster/usage", "POST /internal/cluster/user-loads", "POST /internal/cluster/users",
+		"POST /internal/regions/users",
 		"POST /internal/headers/jobs", "POST /internal/headers/jobs/ordered",
 		"POST /internal/headers/jobs/{id}/redrive", "POST /internal/headers/jobs/{id}/webhook/redrive",
 		"POST /internal/headers/proxy", "POST /internal/jobs/batch", "POST /internal/jobs/delayed", "POST /internal/jobs/delete",

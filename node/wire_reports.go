@@ -85,7 +85,7 @@ func (w *reportWiring) measure(r *load.Readings) {
 // addUserReport registers GET /users.
 func (w *reportWiring) addUserReport() {
 	service := &users.Service{Table: w.currentRoutes, Activity: w.jobs.queue.UserActivity, Ledger: w.telemetry.ledger}
-	if w.peers.cluster != nil {
+	if w.peers.cluster != nil || w.peers.regions != nil {
 		service.Peers = &w.peers.fanout
 	}
 	w.register(feature{Name: "users", Routes: service.Routes()})
@@ -178,6 +178,11 @@ func (w *reportWiring) checks(ctx context.Context) diagnosis.Checks {
 		}
 	}
 	c.DownHosts = w.jobs.targets.DownHosts(self.ID)
+	for _, route := range w.via.Load().Down() {
+		if !w.limits.policy.Paused(route.Host()) {
+			c.DownRoutes = append(c.DownRoutes, route.Name)
+		}
+	}
 	c.Conditions = w.conditions(ctx)
 	c.Tokens = new(w.cfg.Auth.enabled())
 	c.StoreFull = w.storage.overLimit()
@@ -195,7 +200,15 @@ func (w *reportWiring) conditions(ctx context.Context) (all []diagnosis.Conditio
 		all = append(all, diagnosis.Condition{Kind: string(e.State), Name: e.Receiver, At: e.At})
 	}
 	for _, o := range w.limits.pauses.InEffect(w.limits.policy.Overrides()) {
-		all = append(all, diagnosis.Condition(o))
+		c := diagnosis.Condition{Kind: o.Kind, Name: o.Name, Limits: o.Limits, Reach: o.Reach, Scope: o.Scope, At: o.At}
+		if o.Pool != "" {
+			c.Route = w.currentRoutes().NameOfPool(o.Pool)
+		} else if o.Kind == "paused" {
+			for _, t := range w.jobs.targets.Target(o.Name) {
+				c.Jobs += t.Backlog
+			}
+		}
+		all = append(all, c)
 	}
 	return all
 }

@@ -103,28 +103,13 @@ func printTargets(out io.Writer, targets []client.Target) error {
 	_, _ = fmt.Fprintln(w, "HOST\tSTATE\tBACKLOG\tIN FLIGHT\tRATE\tLIMITED BY\tDRAIN") // tabwriter buffers until Flush
 	for _, t := range targets {
 		rate, source := formatLimit(t)
-		_, _ = fmt.Fprintf(w, "%s\t%s\t%d\t%d of %.0f\t%s\t%s\t%s\n", printable(t.Host), formatState(t), t.Backlog,
+		_, _ = fmt.Fprintf(w, "%s\t%s\t%d\t%d of %.0f\t%s\t%s\t%s\n", printable(t.Host), printable(t.Status()), t.Backlog,
 			t.InFlight, t.MaxConcurrent.Effective, rate, source, formatDrain(t.DrainMS, t.Bottleneck))
 	}
 	if i := slices.IndexFunc(targets, waitsLongAtDefaults); i >= 0 {
 		fmt.Fprintf(w, "\nA default limit delays these jobs. %s\n", paceAdvice(targets[i].Host))
 	}
 	return w.Flush()
-}
-
-// formatState names a target's state. The console uses the same names.
-func formatState(t client.Target) string {
-	switch {
-	case t.State == "paused" || t.RPS.Source == "paused":
-		return "paused"
-	case t.PausedNodes > 0:
-		return "paused on " + plural(t.PausedNodes, "node")
-	case t.RPS.Source == "pool_empty":
-		return "no members"
-	case t.RPS.Source == "target_down":
-		return "down"
-	}
-	return printable(t.State)
 }
 
 // waitsLongAtDefaults reports whether a default limit makes a target's backlog last for more than ten minutes.

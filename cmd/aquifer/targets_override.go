@@ -62,6 +62,7 @@ func (c *limitCommand) Run(p *process, remote *client.Client) error {
 		warnIfUnused(p, remote, c.scope(client.ScopeRegion), host, "; aquifer targets lists the hosts")
 	}
 	reportLeftOut(p, list)
+	printWarnings(p, list, "lower_limit")
 	if err := c.print(p.stdout, c.summed(p, remote, c.scope(client.ScopeNode), host, list.Targets)); err != nil {
 		return err
 	}

@@ -16,9 +16,6 @@ import (
 // drainPollInterval is how often pause --wait reads the requests in flight.
 const drainPollInterval = 500 * time.Millisecond
 
-// wholeHost is the name under which a node lists the pause of a host or a route among the backends.
-const wholeHost = "all calls"
-
 // pauseFlags are common to pause and resume.
 type pauseFlags struct {
 	Name  nonEmpty `arg:"" name:"name" help:"A route, a backend's name or address, HOST[:PORT], a URL, or pool@ID."`
@@ -37,8 +34,11 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ clien
 	if err != nil {
 		return list, false, f.explain(err)
 	}
+	if list.Summary == "" { // a node of v0.12.0
+		list.Warnings = list.RegionWarnings(paused)
+	}
 	shown := list
-	shown.Backends = slices.DeleteFunc(slices.Clone(list.Backends), func(b client.BackendState) bool { return b.Name == wholeHost && route == "" })
+	shown.Backends = slices.DeleteFunc(slices.Clone(list.Backends), func(b client.BackendState) bool { return b.Name == client.WholeHost && route == "" })
 	// Deploy scripts pause routes and backends, and must not stop halfway because another node is down. They get a warning.
 	if isHost = route == "" && len(shown.Backends) == 0; isHost {
 		shown.MissingNodes = nil // checkConfirmed reports them
@@ -61,7 +61,7 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ clien
 		shown.Targets = f.summed(p, remote, f.scope(client.ScopeRegion), name, shown.Targets)
 	}
 	if list.OnlyThisNode && !f.Node {
-		fmt.Fprintf(p.stderr, "aquifer: warning: %s is another server at each node, so its pause covers only this one\n", printable(name))
+		printWarnings(p, list, "only_this_node")
 		list.OnlyThisNode, list.LeftOut = false, nil // no flag includes the others
 	}
 	if err := f.printList(p, shown); err != nil || !f.Fleet {
@@ -93,49 +93,31 @@ func reportFleetChange(p *process, remote *client.Client, list client.TargetList
 		fmt.Fprintln(p.stderr, "aquifer: warning: no other region uses the same address, so only this region is affected")
 	}
 	for _, state := range []string{"running", "draining", "paused"} {
-		if names := regionsIn(state, list, list); names != "" {
+		if names := printable(list.RegionsIn(state)); names != "" {
 			fmt.Fprintln(p.stderr, state, "in", names)
 		}
 	}
-	if silent := regionsIn("unknown", list, list); silent != "" {
+	if silent := printable(list.RegionsIn("unknown")); silent != "" {
 		return errors.Join(fmt.Errorf("not confirmed by every node of %s; the other regions have the change; "+
 			"repeat the command once they are back", silent), checkConfirmed(remote, list))
 	}
 	return nil
 }
 
-// otherRegions returns the other regions' present use of the servers of a pause. A stopped node leaves the state of a
-// host unknown. As in this region, that does not fail the pause of a backend at that host.
-func otherRegions(paused, now client.TargetList) []client.RegionBackend {
-	all := slices.DeleteFunc(slices.Clone(now.OtherRegions), func(r client.RegionBackend) bool {
-		return !slices.ContainsFunc(paused.Backends, func(b client.BackendState) bool { return b.PoolID == r.PoolID && b.Name == r.Name })
-	})
-	return slices.DeleteFunc(slices.Clone(all), func(r client.RegionBackend) bool {
-		isBackendThere := func(b client.RegionBackend) bool { return b.Region == r.Region && b.Name != wholeHost }
-		return r.Name == wholeHost && r.State == "unknown" && slices.ContainsFunc(all, isBackendThere)
-	})
+// flagAdvice names the flags that deal with each kind of warning about other regions.
+var flagAdvice = map[string]string{
+	"region_running": "; add --fleet to pause it there too, or --local if it is another server",
+	"region_paused":  "; add --fleet to resume it there too",
+	"region_unknown": "; --local ignores other regions",
 }
 
-// regionsIn names those of otherRegions that are in a state.
-func regionsIn(state string, paused, now client.TargetList) string {
-	var names []string
-	for _, r := range otherRegions(paused, now) {
-		if name := "region " + r.Region; r.State == state && !slices.Contains(names, name) {
-			names = append(names, name)
+// printWarnings prints the node's warnings of some kinds.
+func printWarnings(p *process, list client.TargetList, kinds ...string) {
+	for _, w := range list.Warnings {
+		if slices.Contains(kinds, w.Kind) {
+			fmt.Fprintln(p.stderr, "aquifer: warning:", printable(w.Text)+flagAdvice[w.Kind])
 		}
 	}
-	return printable(strings.Join(names, ", "))
-}
-
-// checkRegions returns an error if another region may start requests at the servers of a pause.
-func checkRegions(paused, now client.TargetList) error {
-	if names := regionsIn("running", paused, now); names != "" {
-		return fmt.Errorf("the same address is still in use in %s; add --fleet to pause it there too, or --local if it is another server", names)
-	}
-	if names := regionsIn("unknown", paused, now); names != "" {
-		return fmt.Errorf("no confirmation from %s, which may use the same server; --local ignores other regions", names)
-	}
-	return nil
 }
 
 // pauseCommand stops dispatch to a host or a backend.
@@ -159,13 +141,11 @@ func (c *pauseCommand) Run(p *process, remote *client.Client) error {
 	if err = cmp.Or(err, checkConfirmed(remote, paused)); err != nil || c.Local {
 		return err
 	}
-	if silent := regionsIn("unknown", paused, paused); isHost && silent != "" {
+	if silent := printable(paused.RegionsIn("unknown")); isHost && silent != "" {
 		return fmt.Errorf("paused in this region, but not confirmed by %s, which may use the same server or take over the jobs; "+
 			"--local ignores other regions", silent)
 	}
-	if warning := checkRegions(paused, paused); warning != nil {
-		fmt.Fprintln(p.stderr, "aquifer: warning:", warning)
-	}
+	printWarnings(p, paused, "region_running", "region_unknown")
 	return nil
 }
 
@@ -208,14 +188,15 @@ func drainProgress(paused, now client.TargetList) (inFlight int, empty bool, err
 		inFlight += now.Backends[at].InFlight
 		empty = empty && now.Backends[at].State == "paused"
 	}
-	for _, r := range otherRegions(paused, now) {
+	now.Backends = paused.Backends
+	for _, r := range now.RegionStates() {
 		if r.State == "draining" {
 			inFlight += r.InFlight
 			empty = false
 		}
 	}
-	if empty {
-		err = checkRegions(paused, now)
+	if left := now.RegionWarnings(true); empty && len(left) > 0 {
+		err = errors.New(printable(left[0].Text) + flagAdvice[left[0].Kind])
 	}
 	if empty && len(paused.Backends) > 0 && len(now.MissingNodes) > 0 {
 		err = fmt.Errorf("the backend is empty, except for any requests of %s", printable(strings.Join(now.MissingNodes, ", ")))
@@ -227,8 +208,6 @@ func drainProgress(paused, now client.TargetList) (inFlight int, empty bool, err
 type resumeCommand struct{ pauseFlags }
 
 func (c *resumeCommand) Run(p *process, remote *client.Client) error {
-	// The node follows other regions only while a backend is paused. The list serves a warning, so its error does not stop the resume.
-	before, _ := remote.ListTargets(context.Background())
 	resumed, isHost, err := c.set(p, remote, false)
 	if isHost {
 		reportLeftOut(p, resumed)
@@ -239,12 +218,7 @@ func (c *resumeCommand) Run(p *process, remote *client.Client) error {
 	if err != nil || c.Fleet {
 		return err
 	}
-	before.OtherRegions = append(before.OtherRegions, resumed.OtherRegions...)
-	for _, state := range []string{"draining", "paused"} {
-		if names := regionsIn(state, resumed, before); names != "" {
-			fmt.Fprintf(p.stderr, "aquifer: warning: the same address is still %s in %s; add --fleet to resume it there too\n", state, names)
-		}
-	}
+	printWarnings(p, resumed, "region_paused")
 	return nil
 }
 

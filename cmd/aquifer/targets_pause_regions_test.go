@@ -158,7 +158,7 @@ func TestTargetHasTheStateThatTheConsoleShows(t *testing.T) {
 	for source, want := range map[string]string{
 		"target_down": "down", "pool_empty": "no members", "paused": "paused", "configured": "running",
 	} {
-		if got := formatState(client.Target{State: "running", RPS: client.Limit{Source: source}}); got != want {
+		if got := (client.Target{State: "running", RPS: client.Limit{Source: source}}).Status(); got != want {
 			t.Errorf("%s: got %q, want %q", source, got, want)
 		}
 	}

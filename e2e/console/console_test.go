@@ -86,7 +86,7 @@ func TestPauseAndLimitATarget(t *testing.T) {
 
 	p.press(`[aria-label="Limits of search.example.com"]`)
 	p.keys("0.01\t70000\r")
-	p.see("max_concurrent must be from 1 to 65536, got 70000")
+	p.see(`"Concurrent requests" must be from 1 to 65536, got 70000`)
 	p.keys("\b\b\b\b\r")
 	p.see("0.01/s", "override")
 	n.expect("GET", "/targets", `"rps":0.01,"max_concurrent":7`)

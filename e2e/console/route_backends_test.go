@@ -34,8 +34,8 @@ func TestARouteShowsItsBackends(t *testing.T) {
 	p.waitFor(`!document.body.innerText.includes("sk-")`)
 
 	p.press(`[aria-label="Pause eu"]`)
-	p.see("eu gets no new calls", "paused")
+	p.see("Paused backend eu of route llm", "paused")
 	n.expect("GET", "/routes", `"paused":true`)
 	p.press(`[aria-label="Resume eu"]`)
-	p.see("eu gets calls again")
+	p.see("Resumed backend eu of route llm")
 }

@@ -15,6 +15,9 @@ type Route struct {
 	Listen string `json:"listen,omitzero"`
 	// OwnerID is the cluster member that schedules and counts all calls of a route with a pool or max_concurrent: auto.
 	OwnerID string `json:"owner_id,omitzero"`
+	// Down is set if no backend works, and Paused if an operator has paused the whole route.
+	Down   bool `json:"down,omitzero"`
+	Paused bool `json:"paused,omitzero"`
 	// InFlight counts all requests in flight to the route's target, also those of jobs and batches. It is 0 in the view of one user.
 	InFlight int `json:"in_flight,omitzero"`
 	// Backends lists the members of the route's pool, sorted by name.

@@ -110,6 +110,9 @@ type TargetList struct {
 	Scope string `json:"scope,omitzero"`
 	// PendingWebhooks is how many webhooks the node had for a host when it was resumed.
 	PendingWebhooks int `json:"pending_webhooks,omitzero"`
+	// Summary says what a change has reached, and Warnings what it has left. A node of v0.12.0 sends neither.
+	Summary  string    `json:"summary,omitzero"`
+	Warnings []Warning `json:"warnings,omitzero"`
 }
 
 // RegionBackend is the state of another region's backends at the server of the backend with PoolID and Name. State is unknown if

@@ -35,6 +35,7 @@ type DownHost struct {
 type Notice struct {
 	Kind    string   `json:"kind"` // paused, limited, rejected, failed, region, node or other
 	Subject string   `json:"subject,omitempty"`
+	Route   string   `json:"route,omitempty"` // of a paused backend
 	Nodes   []string `json:"nodes,omitempty"`
 	At      int64    `json:"at,omitzero"` // Unix ms
 	Limits  string   `json:"limits,omitempty"`

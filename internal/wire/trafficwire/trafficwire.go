@@ -12,6 +12,8 @@ type Route struct {
 	Name string `json:"name"`
 	// Summary describes the last minute to a person. It may contain a client's text.
 	Summary string `json:"summary"`
+	// Down is set if no backend works for some node.
+	Down bool `json:"down,omitzero"`
 	// OverloadedSince is in Unix ms, or 0 while the route keeps up.
 	OverloadedSince int64 `json:"overloaded_since,omitzero"`
 	Waiting         int   `json:"waiting"`

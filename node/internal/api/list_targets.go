@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
@@ -17,6 +18,9 @@ import (
 
 // minPeerTop is how many targets a peer lists at least, so that a sum has the backlogs that are small on some nodes.
 const minPeerTop = 200
+
+// targetDown is the source of the rate of a target that is down.
+const targetDown = "target_down"
 
 // targetReport is the body of GET /targets.
 type targetReport struct {
@@ -31,6 +35,47 @@ type summedTarget struct {
 	apiwire.Target
 	// PausedNodes counts the nodes that have paused the host. State is paused only if all have.
 	PausedNodes int `json:"paused_nodes,omitzero"`
+	// With a scope, Status is the state in an operator's words, and Overrides has each override of the limits.
+	Status    string          `json:"status,omitzero"`
+	Overrides []limitOverride `json:"overrides,omitempty"`
+}
+
+// limitOverride is an override of a host's limits, with the number of nodes that have it.
+type limitOverride struct {
+	RPS           float64 `json:"rps,omitzero"`
+	MaxConcurrent int     `json:"max_concurrent,omitzero"`
+	Until         int64   `json:"until,omitzero"`
+	Nodes         int     `json:"nodes"`
+}
+
+// addOverrides adds the overrides of a node's or a region's target to sum.
+func addOverrides(sum []limitOverride, t summedTarget) []limitOverride {
+	if o := t.Ordered; t.Overrides == nil && o != nil && (o.RPS > 0 || o.MaxConcurrent > 0) {
+		t.Overrides = []limitOverride{{o.RPS, o.MaxConcurrent, o.Until, 1}}
+	}
+	for _, o := range t.Overrides {
+		same := func(s limitOverride) bool { return s == limitOverride{o.RPS, o.MaxConcurrent, o.Until, s.Nodes} }
+		if at := slices.IndexFunc(sum, same); at >= 0 {
+			sum[at].Nodes += o.Nodes
+		} else {
+			sum = append(sum, o)
+		}
+	}
+	return sum
+}
+
+// markDown marks the targets of the routes that are down, whether or not work waits for them.
+func (h *handler) markDown(targets []summedTarget) {
+	if h.Via == nil {
+		return
+	}
+	for _, route := range h.Via.Down() {
+		at := slices.IndexFunc(targets, func(t summedTarget) bool { return t.Target.Target == route.Target() })
+		if at >= 0 {
+			targets[at].RPS.Effective = 0
+			targets[at].RPS.Source = targetDown
+		}
+	}
 }
 
 // targets serves GET /targets.
@@ -51,6 +96,7 @@ func (h *handler) targets(w http.ResponseWriter, r *http.Request) int {
 			report.Targets = append(report.Targets, summedTarget{Target: t})
 		}
 	}
+	h.markDown(report.Targets)
 	total := len(report.Targets)
 	if scope != "" {
 		forPeers := url.Values{"contains": {contains}}
@@ -85,6 +131,7 @@ func (h *handler) addOtherTargets(ctx context.Context, report *targetReport, sco
 // sumTargets merges the lists of nodes and regions, in the order of Targets.Targets.
 func sumTargets(parts []targetReport, nodes int) []summedTarget {
 	byName, paused, hasTarget := make(map[[2]string]apiwire.Target), make(map[string]int), make(map[string]bool)
+	overrides := make(map[string][]limitOverride)
 	var all []apiwire.Target
 	for _, part := range parts {
 		counted := make(map[string]bool) // a host may have two schemes
@@ -94,6 +141,7 @@ func sumTargets(parts []targetReport, nodes int) []summedTarget {
 			}
 			if !counted[t.Host] {
 				counted[t.Host], paused[t.Host] = true, paused[t.Host]+t.PausedNodes
+				overrides[t.Host] = addOverrides(overrides[t.Host], t)
 			}
 			all, hasTarget[t.Host] = append(all, t.Target), hasTarget[t.Host] || t.Target.Target != ""
 		}
@@ -112,7 +160,8 @@ func sumTargets(parts []targetReport, nodes int) []summedTarget {
 		if t.State = "running"; paused[t.Host] == nodes {
 			t.State = "paused"
 		}
-		sums = append(sums, summedTarget{t, paused[t.Host]})
+		shown := client.Target{State: t.State, PausedNodes: paused[t.Host], RPS: client.Limit{Source: t.RPS.Source}}
+		sums = append(sums, summedTarget{t, paused[t.Host], shown.Status(), overrides[t.Host]})
 	}
 	slices.SortFunc(sums, func(a, b summedTarget) int {
 		return cmp.Or(cmp.Compare(cmp.Or(a.Target.Target, "~"), cmp.Or(b.Target.Target, "~")), cmp.Compare(a.Host, b.Host))
@@ -124,6 +173,9 @@ func sumTargets(parts []targetReport, nodes int) []summedTarget {
 // do not count, because they drain nothing.
 func addTarget(sum, t apiwire.Target) apiwire.Target {
 	sum.Backlog, sum.InFlight, sum.ActiveQueues = sum.Backlog+t.Backlog, sum.InFlight+t.InFlight, sum.ActiveQueues+t.ActiveQueues
+	if t.RPS.Source == targetDown && sum.Backlog == 0 { // only the owner of a route may know
+		sum.RPS = t.RPS
+	}
 	if t.Backlog == 0 {
 		return sum
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
@@ -29,7 +30,8 @@ type pauseRequest struct {
 	scope    fanout.Scope
 	backends pauses.Selection
 	paused   bool
-	isRoute  bool // the request names the host by its route, which stands for other servers in other regions
+	spared   []pauses.View // the backends at the same address, which only=host leaves out
+	isRoute  bool          // the request names the host by its route, which stands for other servers in other regions
 }
 
 func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool) int {
@@ -41,6 +43,7 @@ func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool)
 	if !paused && q.host != "" {
 		list.PendingWebhooks = h.Targets.PendingWebhooks(q.host)
 	}
+	before := h.Pauses.Paused().OtherRegions
 	if list.Status, err = h.applyPause(r.Context(), q); err != nil {
 		return h.fail(w, r, err)
 	}
@@ -49,13 +52,14 @@ func (h *handler) setPaused(w http.ResponseWriter, r *http.Request, paused bool)
 	})
 	if q.host != "" {
 		list.Targets = append(list.Targets, h.Targets.Target(q.host)...)
-		if list.Backends == nil {
+		if !slices.ContainsFunc(list.Backends, func(b pauses.View) bool { return b.Name == client.WholeHost }) {
 			list.LeftOut = h.Peers.LeftOut(fanout.Node)
 			list.OnlyThisNode = len(list.LeftOut) > 0
 		} else if !q.isRoute && q.scope != fanout.Fleet {
 			list.LeftOut = h.Peers.LeftOut(fanout.Region)
 		}
 	}
+	h.describePause(&list, q, before)
 	return writeJSON(w, http.StatusOK, list)
 }
 
@@ -64,12 +68,20 @@ func (h *handler) readPause(r *http.Request, paused bool) (q pauseRequest, err e
 		return q, err
 	}
 	name := r.PathValue("host")
-	q.host, q.backends, err = h.resolvePause(r)
+	only := r.URL.Query().Get("only")
+	if only == "" {
+		q.host, q.backends, err = h.resolvePause(r)
+	} else if only != "host" || r.URL.Query().Has("route") {
+		err = fault.New(fault.Invalid, "only must be host, and cannot be combined with route, got %.64q", only)
+	} else if q.host, err = hostOf(r); h.Pauses != nil {
+		q.backends = h.Pauses.WithPausedRoute(q.backends, q.host)
+		q.spared = h.Pauses.At(q.host)
+	}
 	named, _ := hostOf(r) // "" unless the name is a host
 	q.paused, q.isRoute = paused, q.host != named || r.URL.Query().Has("route")
 	switch {
 	case err != nil:
-	case q.scope == fanout.Fleet && h.Regions != nil && q.backends.Empty() && !h.Pauses.Shares(q.host):
+	case q.scope == fanout.Fleet && h.Regions != nil && only == "" && q.backends.Empty() && !h.Pauses.Shares(q.host):
 		err = fault.New(fault.Invalid, "with the scope fleet, the target must not be a loopback host, got %.200q", name)
 	case q.scope != fanout.Node || q.backends.Empty():
 	case q.host == "":
@@ -128,7 +140,7 @@ func (h *handler) resolvePause(r *http.Request) (host string, backends pauses.Se
 	}
 	knownHost := err == nil && len(h.Targets.Target(host)) > 0
 	if route := h.Via.Routes()[name]; route != nil {
-		routeHost := job.Lane{Target: route.Target()}.Host()
+		routeHost := route.Host()
 		if knownHost && host != routeHost {
 			return host, backends, nil
 		}
@@ -145,10 +157,13 @@ func (h *handler) resolvePause(r *http.Request) (host string, backends pauses.Se
 
 // resolveInRoute is resolvePause for a name that must be a route's own target, or one of its backends.
 func (h *handler) resolveInRoute(routeName, name string) (host string, backends pauses.Selection, err error) {
+	pool, isPool := job.PoolOfHost(routeName)
 	switch route := h.Via.Routes()[routeName]; {
+	case route == nil && isPool:
+		backends = h.Pauses.Select(pool, name)
 	case route == nil:
 		return "", backends, fault.New(fault.Invalid, "route must be the name of a route, got %.64q", routeName)
-	case name == job.Lane{Target: route.Target()}.Host():
+	case name == route.Host():
 		return name, h.Pauses.SelectRoute(name), nil
 	case route.Pool != "":
 		backends = h.Pauses.Select(route.Pool, name)

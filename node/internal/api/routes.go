@@ -1,10 +1,16 @@
 package api
 
 import (
+	"context"
 	"net/http"
+	"slices"
+	"time"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -18,6 +24,8 @@ type routeView struct {
 	PoolID   string        `json:"pool_id,omitzero"`
 	Listen   string        `json:"listen,omitzero"`
 	OwnerID  string        `json:"owner_id,omitzero"`
+	Down     bool          `json:"down,omitzero"`
+	Paused   bool          `json:"paused,omitzero"`
 	InFlight int           `json:"in_flight,omitzero"`
 	Keys     []keyView     `json:"keys"`
 	Backends []backendView `json:"backends,omitempty"`
@@ -60,6 +68,8 @@ func (h *handler) listRoutes(w http.ResponseWriter, r *http.Request) int {
 	for i, s := range all {
 		list.Routes[i] = routeView{Name: s.Route.Name, URL: job.RedactURL(s.Route.URL), PoolID: s.Route.Pool, Keys: make([]keyView, len(s.Keys))}
 		list.Routes[i].Listen = s.Route.Listen
+		list.Routes[i].Down = s.Down
+		list.Routes[i].Paused, _ = h.Targets.PauseState(s.Route.Host())
 		list.Routes[i].OwnerID, list.Routes[i].InFlight = s.Owner, s.InFlight
 		list.Routes[i].PromptCache = promptCacheViewOf(s.PromptCache)
 		list.Routes[i].Backends = backendViewsOf(s.Backends, user == "")
@@ -68,7 +78,39 @@ func (h *handler) listRoutes(w http.ResponseWriter, r *http.Request) int {
 			list.Routes[i].Keys[j] = keyViewOf(&s.Keys[j])
 		}
 	}
+	if _, fromPeer := cluster.HopOf(r); !fromPeer && h.Cluster != nil {
+		h.useOwnersHealth(r.Context(), list.Routes)
+	}
 	return writeJSON(w, http.StatusOK, list)
+}
+
+// useOwnersHealth replaces the health of backends with what their route's owner knows, because it makes the calls.
+func (h *handler) useOwnersHealth(ctx context.Context, views []routeView) {
+	ask := getJSON[routeList](h.Cluster, "/routes")
+	result, _ := fanout.Ask(ctx, h.Peers, fanout.Request[routeList]{
+		Scope: fanout.Region, Timeout: time.Second,
+		Member: func(ctx context.Context, id string) (routeList, error) {
+			if !slices.ContainsFunc(views, func(v routeView) bool { return v.OwnerID == id }) {
+				return routeList{}, nil
+			}
+			return ask(ctx, id)
+		},
+	})
+	for i := range views {
+		v := &views[i]
+		for _, owned := range result.Members[v.OwnerID].Routes {
+			if owned.Name != v.Name {
+				continue
+			}
+			v.Down = v.Down || owned.Down
+			for _, b := range owned.Backends {
+				at := slices.IndexFunc(v.Backends, func(own backendView) bool { return own.Name == b.Name })
+				if at >= 0 && b.Health != stats.Unknown {
+					v.Backends[at].Health = b.Health
+				}
+			}
+		}
+	}
 }
 
 func keyViewOf(k *routes.KeyStats) keyView {

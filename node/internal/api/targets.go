@@ -14,6 +14,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/internal/display"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
@@ -29,6 +30,8 @@ type Targets interface {
 	Targets() []apiwire.Target
 	// Target returns the targets of a host, including their tenant queues. host is in the form of job.HostOf.
 	Target(host string) []apiwire.Target
+	// PauseState returns whether a host is paused, and its requests in flight.
+	PauseState(host string) (paused bool, inFlight int)
 	// PendingWebhooks counts the webhooks that wait for a host.
 	PendingWebhooks(host string) int
 	// Pause pauses or resumes dispatch to a host.
@@ -46,6 +49,10 @@ type targetList struct {
 	OnlyThisNode    bool `json:"only_this_node,omitzero"`   // there are other nodes, which a change does not cover
 	// LeftOut names those nodes, and the regions that a change does not cover.
 	LeftOut []string `json:"left_out,omitempty"`
+
+	// Summary says what a change has reached, and Warnings what it has left.
+	Summary  string           `json:"summary,omitempty"`
+	Warnings []client.Warning `json:"warnings,omitempty"`
 }
 
 // target serves GET /targets/{host}.
@@ -115,6 +122,7 @@ func (h *handler) applyLimits(w http.ResponseWriter, r *http.Request, o store.Ov
 		return h.fail(w, r, err)
 	}
 	list.Targets, list.OnlyThisNode = append([]apiwire.Target{}, h.Targets.Target(host)...), reach == fanout.Node && len(list.LeftOut) > 0
+	h.describeLimits(&list, host, reach, o)
 	return writeJSON(w, http.StatusOK, list)
 }
 

@@ -33,7 +33,7 @@ func (r *Registry) Backends(id string, rows []stats.Row) (backends []stats.Backe
 
 func (m *member) backendView(visible map[job.Tenant]*stats.Row, share targets.PoolShare, now time.Time) stats.Backend {
 	view := stats.Backend{
-		Name: m.id, URL: m.location(), Health: m.health.view(), SpillAfter: m.backend.SpillAfter,
+		Name: m.id, URL: m.location(), Health: m.health.view(), Paused: m.paused, SpillAfter: m.backend.SpillAfter,
 		Models: m.modelNames(), PrivateModels: m.learnsModels() && m.discovery.private, Quotas: m.quotaViews(visible, now),
 		InFlight: m.slots.inFlight, MaxConcurrent: m.shownLimit(share), Calls: m.calls, PromptCache: m.cache.View(),
 	}

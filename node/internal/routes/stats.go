@@ -20,6 +20,7 @@ import (
 type Stats struct {
 	Route *routing.Route
 	Owner string     // the ID of the member that schedules all calls of the route, or ""
+	Down  bool       // no backend works
 	Keys  []KeyStats // sorted by Key and Model
 	// Backends holds the members of the route's pool, with their quotas for Keys.
 	Backends []stats.Backend
@@ -43,7 +44,7 @@ func (s *Service) Stats(user string) []Stats {
 	table := s.Routes()
 	all := make([]Stats, 0, len(table))
 	for _, name := range slices.Sorted(maps.Keys(table)) {
-		route := Stats{Route: table[name]}
+		route := Stats{Route: table[name], Down: s.isDown(table[name])}
 		if s.cfg.Cluster != nil {
 			route.Owner, _ = s.cfg.Cluster.RouteOwner(name)
 		}

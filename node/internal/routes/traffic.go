@@ -38,6 +38,8 @@ func (w *waiter) noteOutcome(ctx context.Context, res Result, err error) {
 	timing := w.timingAt(time.Now())
 	w.traffic.Wait, w.traffic.Response = timing.Wait, timing.AtBackend
 	w.traffic.Left, w.traffic.Rejected = ctx.Err() != nil && res.Response == nil, res.rejected(err)
+	w.traffic.Responded = res.Response != nil
+	w.traffic.Unreached = err != nil && couldNotConnect(err)
 }
 
 // recordTraffic counts a request that has ended. guest is nil unless it is a web request that was queued.
@@ -109,7 +111,9 @@ func (s *Service) Traffic() (reports []trafficwire.Route) {
 			report.OverloadedSince = 0
 		}
 		report.ResumedAnswers, report.LostAnswers = s.Answers().Counts(name)
-		if report.Total.Requests+report.ResumedAnswers+report.LostAnswers > 0 || report.Waiting+report.InFlight > 0 {
+		report.Down = s.isDown(route)
+		busy := report.Total.Requests+report.ResumedAnswers+report.LostAnswers > 0 || report.Waiting+report.InFlight > 0
+		if busy || report.Down {
 			report.Limit = s.limitOf(route, report.Waiting > 0)
 			reports = append(reports, report)
 		}

@@ -155,7 +155,11 @@ func (s *Service) localNodes(ctx context.Context) []Node {
 }
 
 func (s *Service) askNode(ctx context.Context, id string) (node Node, err error) {
-	err = s.send(ctx, http.MethodGet, id, s.addressOf(id)+nodePath, &node)
+	address := s.addressOf(id)
+	if address == "" {
+		return node, errors.New("it has left the cluster")
+	}
+	err = s.send(ctx, http.MethodGet, id, address+nodePath, &node)
 	return node, err
 }
 

@@ -5,7 +5,6 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
@@ -19,7 +18,7 @@ func LocalBackends(all []routes.Stats) []Route {
 				continue
 			}
 			route.Backends++
-			if b.Health == stats.Healthy || b.Health == stats.Unknown { // an idle region has not failed
+			if b.Health.Works() {
 				route.Healthy++
 			}
 		}

@@ -4,6 +4,7 @@ package users
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
@@ -21,6 +23,7 @@ import (
 
 const (
 	peerPath    = "/internal/cluster/users"
+	regionPath  = "/internal/regions/users"
 	peerTimeout = time.Second
 )
 
@@ -47,7 +50,7 @@ type Service struct {
 	Table    func() routing.Table
 	Activity func(ctx context.Context, target string) []userlimit.Activity
 	Ledger   *usage.Ledger
-	Peers    *fanout.Peers // nil without a cluster
+	Peers    *fanout.Peers // nil without a cluster or regions
 }
 
 // Routes returns GET /users and the route through which it asks other members.
@@ -56,7 +59,8 @@ func (s *Service) Routes() []mux.Route {
 		Pattern: "GET /users", Access: mux.API, User: mux.UserParam, AdminIf: mux.ListsAllUsers, Handler: http.HandlerFunc(s.serveReport),
 	}}
 	if s.Peers != nil {
-		routes = append(routes, mux.Route{Pattern: "POST " + peerPath, Access: mux.Peer, Handler: http.HandlerFunc(s.servePeer)})
+		routes = append(routes, mux.Route{Pattern: "POST " + peerPath, Access: mux.Peer, Handler: http.HandlerFunc(s.servePeer)},
+			mux.Route{Pattern: "POST " + regionPath, Access: mux.Peer, Handler: http.HandlerFunc(s.serveRegion)})
 	}
 	return routes
 }
@@ -66,13 +70,28 @@ func (s *Service) servePeer(w http.ResponseWriter, r *http.Request) {
 	exchange.Serve(w, r, func([]userlimit.Activity) ([]userlimit.Activity, error) { return local, nil })
 }
 
+// calls holds the unfinished calls of a scope, and names the nodes and regions that have not responded.
+type calls struct {
+	All     []userlimit.Activity
+	Missing []string
+}
+
+func (s *Service) serveRegion(w http.ResponseWriter, r *http.Request) {
+	exchange.Serve(w, r, func(calls) (calls, error) { return s.collect(r.Context(), fanout.Region), nil })
+}
+
 func (s *Service) serveReport(w http.ResponseWriter, r *http.Request) {
 	params, now, table := r.URL.Query(), time.Now(), s.Table()
 	for name := range params {
-		if name != "user_id" && name != "route" {
-			httpjson.Error(w, http.StatusBadRequest, fmt.Sprintf("a parameter must be user_id or route, got %q", name))
+		if name != "user_id" && name != "route" && name != "scope" {
+			httpjson.Error(w, http.StatusBadRequest, fmt.Sprintf("a parameter must be user_id, route or scope, got %q", name))
 			return
 		}
+	}
+	scope, err := fanout.ParseScope(params.Get("scope"), fanout.Region)
+	if invalid, ok := errors.AsType[*fault.Error](err); ok {
+		httpjson.Error(w, http.StatusBadRequest, invalid.Detail)
+		return
 	}
 	filter := userlimit.Key{Route: params.Get("route"), User: params.Get("user_id")}
 	totals, err := s.Ledger.Totals(r.Context(), usage.DayOf(now), usage.Key{Route: filter.Route, User: filter.User})
@@ -80,12 +99,12 @@ func (s *Service) serveReport(w http.ResponseWriter, r *http.Request) {
 		httpjson.Error(w, http.StatusServiceUnavailable, "usage cannot be read now: "+err.Error())
 		return
 	}
-	all, missing := s.askPeers(r.Context())
-	all = slices.Concat(all, s.local(r.Context()), configured(table, filter.User))
+	found := s.collect(r.Context(), scope)
+	all := append(found.All, configured(table, filter.User)...)
 	for _, t := range totals {
 		all = append(all, userlimit.Activity{Key: userlimit.Key{Route: t.Route, User: t.User}})
 	}
-	report := Report{Users: []User{}, MissingNodes: missing}
+	report := Report{Users: []User{}, MissingNodes: found.Missing}
 	for _, a := range merge(all, filter) {
 		u := User{
 			UserID: a.User, Route: a.Route, Waiting: a.Waiting, Running: a.Running, WaitReason: a.Reason.String(),
@@ -143,13 +162,21 @@ func (s *Service) local(ctx context.Context) (all []userlimit.Activity) {
 	return all
 }
 
-// askPeers returns the unfinished calls of the other members, and the members that have not responded.
-func (s *Service) askPeers(ctx context.Context) (_ []userlimit.Activity, missing []string) {
-	result, _ := fanout.Ask(ctx, s.Peers, fanout.Request[[]userlimit.Activity]{
-		Scope: fanout.Region, Timeout: peerTimeout,
-		Member: func(ctx context.Context, id string) ([]userlimit.Activity, error) {
-			return exchange.Send[[]userlimit.Activity](ctx, s.Peers.Members, id, peerPath, nil)
+func (s *Service) collect(ctx context.Context, scope fanout.Scope) calls {
+	result, _ := fanout.Ask(ctx, s.Peers, fanout.Request[calls]{
+		Scope: scope, Timeout: peerTimeout,
+		Member: func(ctx context.Context, id string) (c calls, err error) {
+			c.All, err = exchange.Send[[]userlimit.Activity](ctx, s.Peers.Members, id, peerPath, nil)
+			return c, err
+		},
+		Region: func(ctx context.Context, name string) (calls, error) {
+			return exchange.Send(ctx, s.Peers.Regions, name, regionPath, calls{})
 		},
 	})
-	return slices.Concat(result.All()...), fanout.Names(result.Missing)
+	sum := calls{s.local(ctx), fanout.Names(result.Missing)}
+	for _, c := range result.All() {
+		sum.All = append(sum.All, c.All...)
+		sum.Missing = append(sum.Missing, c.Missing...)
+	}
+	return sum
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// Condition is a pause or a limit that is in effect on this node. It mirrors diagnosis.Condition.
+// Condition is a pause or a limit that is in effect on this node. Pool is set for a backend.
 type Condition struct {
-	Kind, Name, Limits, Reach string
-	Scope                     fanout.Scope
-	At                        int64
+	Kind, Name, Pool, Limits, Reach string
+	Scope                           fanout.Scope
+	At                              int64
 }
 
 // fleetSuffix ends the key of a second record that a command for all regions writes.
@@ -30,7 +30,7 @@ func (s *Service) InEffect(overrides map[string]store.Override) (all []Condition
 	rs := s.current()
 	for _, b := range s.cfg.Pools.Members() {
 		if r := rs.latest(b); r.Paused {
-			c := Condition{Kind: "paused", Name: b.Name, Reach: string(fanout.Region), At: r.At}
+			c := Condition{Kind: "paused", Name: b.Name, Pool: b.Pool, Reach: string(fanout.Region), At: r.At}
 			if rs.pausedInFleet(b) {
 				c.Scope = fanout.Fleet
 			}
@@ -57,7 +57,7 @@ func (s *Service) InEffect(overrides map[string]store.Override) (all []Condition
 			}
 			all = append(all, c)
 		}
-		if text := describeLimits(o); text != "" {
+		if text := DescribeLimits(o); text != "" {
 			l := s.followed(commands, host)
 			c := Condition{Kind: "limited", Name: host, Limits: text, At: cmp.Or(l.SetAt, o.SetAt)}
 			if l.scope == allRegions {
@@ -71,7 +71,8 @@ func (s *Service) InEffect(overrides map[string]store.Override) (all []Condition
 	return all
 }
 
-func describeLimits(o store.Override) string {
+// DescribeLimits returns the limits of an override as text, or "" if it has none.
+func DescribeLimits(o store.Override) string {
 	var parts []string
 	if o.RPS > 0 {
 		parts = append(parts, fmt.Sprintf("rps %.6g", o.RPS))

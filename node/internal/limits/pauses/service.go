@@ -230,6 +230,11 @@ func (s *Service) Status(sel Selection) Status {
 	})
 }
 
+// At describes the backends whose server is a host.
+func (s *Service) At(host string) []View {
+	return s.status(func(b Backend) bool { return b.server() == host }).Backends
+}
+
 // Paused describes the paused backends. s may be nil.
 func (s *Service) Paused() Status {
 	if s == nil {

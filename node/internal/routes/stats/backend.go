@@ -24,11 +24,15 @@ const (
 	Slow       Health = "slow"
 )
 
+// Works reports whether a backend in this state can still serve calls.
+func (h Health) Works() bool { return h == Healthy || h == Unknown || h == Overloaded || h == Slow }
+
 // Backend is the state of a member of a route's pool.
 type Backend struct {
 	Name, URL  string
 	Region     string // set in place of URL if the backend is another region
 	Health     Health
+	Paused     bool
 	SpillAfter time.Duration
 	Quotas     []BackendQuota
 

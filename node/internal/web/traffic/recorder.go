@@ -43,6 +43,8 @@ type Request struct {
 	Sent       bool
 	Left       bool // its client has left before the response
 	Rejected   bool
+	Responded  bool // a backend has
+	Unreached  bool // no backend has accepted a connection
 }
 
 // interval counts the requests that have ended in one intervalTime.
@@ -60,6 +62,9 @@ type Recorder struct {
 	lifetime trafficwire.Counts
 	labels   labels
 	overload overload
+
+	unreached   int // the requests that were Unreached since the latest response
+	unreachedAt time.Time
 }
 
 // Record counts a request, and returns the label of its kind. If watch is set, the caller must call Check after CheckInterval.
@@ -67,6 +72,12 @@ func (r *Recorder) Record(q *Request, now time.Time) (kind string, watch bool) {
 	agent, counts := useragent.Name(q.UserAgent), q.counts()
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if q.Responded {
+		r.unreached = 0
+	} else if q.Unreached {
+		r.unreached++
+		r.unreachedAt = now
+	}
 	label := r.labels.of(q)
 	switch {
 	case q.Sent:
@@ -85,6 +96,13 @@ func (r *Recorder) Record(q *Request, now time.Time) (kind string, watch bool) {
 		r.tables[dimension].add(name, &counts)
 	}
 	return label.text, r.overload.note(&counts, now)
+}
+
+// Unreachable reports whether three requests in a row could not connect to a backend, the latest within a minute.
+func (r *Recorder) Unreachable(now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.unreached >= 3 && now.Sub(r.unreachedAt) < time.Minute
 }
 
 func (q *Request) counts() trafficwire.Counts {

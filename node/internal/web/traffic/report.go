@@ -95,6 +95,7 @@ func Merge(reports []trafficwire.Route) []trafficwire.Route {
 
 func add(sum, r *trafficwire.Route) {
 	sum.OverloadedSince = cmp.Or(min(sum.OverloadedSince, r.OverloadedSince), sum.OverloadedSince, r.OverloadedSince)
+	sum.Down = sum.Down || r.Down
 	sum.Waiting += r.Waiting
 	sum.InFlight += r.InFlight
 	sum.ResumedAnswers += r.ResumedAnswers

@@ -12,6 +12,9 @@ import (
 // summary describes the state of a route in a few sentences.
 func summary(r *trafficwire.Route) string {
 	minute := &r.LastMinute
+	if r.Down {
+		return fmt.Sprintf("%s is down: no backend works. The last minute had %s.", r.Name, plural(minute.Requests, "request"))
+	}
 	if r.OverloadedSince == 0 {
 		text := fmt.Sprintf("%s %s. %s", r.Name, describeState(r, time.Now()), describeRequests(minute))
 		if isSlow(minute) {

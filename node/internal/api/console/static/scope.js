@@ -10,8 +10,8 @@ export const scope = () => sessionStorage.getItem(scopeKey) ?? "region";
 export const setScope = (value) => sessionStorage.setItem(scopeKey, value);
 
 /** Returns the switch, if the response of a request with the scope shows that there are other regions. */
-export function fleetSwitch({ left_out: leftOut }) {
-  const on = scope() === "fleet";
+export function fleetSwitch({ left_out: leftOut, scope: shown = scope() }) {
+  const on = shown === "fleet";
   const onclick = () => {
     setScope(on ? "region" : "fleet");
     reload();

@@ -19,6 +19,10 @@ type Condition struct {
 	// Kind is paused, limited, or the state of a receiver's webhooks: rejected or failed.
 	Kind string `json:"kind"`
 	Name string `json:"name"` // of a host or a backend
+	// Route is set for a backend. It is the value of the parameter route that selects its pool.
+	Route string `json:"route,omitempty"`
+	// Jobs is the backlog of a paused host.
+	Jobs int `json:"jobs,omitzero"`
 	// Limits describes an override's limits.
 	Limits string `json:"limits,omitempty"`
 	// Reach is node or region if the command that ends the condition cannot cover more.
@@ -39,11 +43,11 @@ func (d *diagnosis) checkConditions() {
 	byKey := make(map[Condition]conditionGroup)
 	for _, n := range d.inScope() {
 		for _, c := range n.Conditions {
-			key := Condition{Kind: c.Kind, Name: c.Name, Limits: c.Limits, Reach: c.Reach}
+			key := Condition{Kind: c.Kind, Name: c.Name, Route: c.Route, Limits: c.Limits, Reach: c.Reach}
 			g := byKey[key]
 			c.At = max(c.At, g.At)
 			c.Scope = wider(c.Scope, g.Scope)
-			// One name may stand for a host and backends.
+			// A node of v0.12.0 reports a host and its namesake backends alike.
 			if !slices.ContainsFunc(g.nodes, func(m Node) bool { return m.ID == n.ID }) {
 				g.nodes = append(g.nodes, n)
 			}
@@ -52,7 +56,8 @@ func (d *diagnosis) checkConditions() {
 	}
 	counts := make(map[string]int)
 	for _, g := range slices.SortedFunc(maps.Values(byKey), func(a, b conditionGroup) int {
-		return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind))
+		return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind),
+			cmp.Compare(a.Route, b.Route))
 	}) {
 		if counts[g.Kind]++; counts[g.Kind] <= maxConditions {
 			d.reportCondition(g)
@@ -73,20 +78,25 @@ func (d *diagnosis) reportCondition(g conditionGroup) {
 	verb := map[string]string{"paused": "targets resume", "limited": "targets limit --clear"}[g.Kind]
 	verb = cmp.Or(verb, "job redrive --webhook-only --webhook "+g.Kind+" --receiver")
 	command := "aquifer " + verb + " " + display.ShellWord(g.Name)
+	name := g.Name
+	if g.Route != "" {
+		command += " --route " + display.ShellWord(g.Route)
+		name += " of route " + g.Route
+	}
 	if scope == fanout.Fleet || scope == fanout.Region && g.Kind == "limited" { // the others default to the region
 		command += " --" + string(scope)
 	} else if g.Scope == fanout.Fleet && g.Reach == "region" {
 		command += " --fleet"
 	}
 	noticef := d.noticesWith(fleetwire.Notice{
-		Kind: g.Kind, Subject: g.Name, Nodes: idsOf(g.nodes), At: g.At, Limits: g.Limits,
+		Kind: g.Kind, Subject: g.Name, Route: g.Route, Nodes: idsOf(g.nodes), At: g.At, Limits: g.Limits,
 		Command: command, Scope: string(scope),
 	})
 	age := max(d.Now.Sub(time.UnixMilli(g.At)), 0).Round(time.Second)
 	run := "`" + command + "`" + place
 	switch g.Kind {
 	case "paused":
-		noticef("%s was paused %v ago at %s. To resume it, run %s.", g.Name, age, ids(g.nodes), run)
+		noticef("%s was paused %v ago at %s. To resume it, run %s.", name, age, ids(g.nodes), run)
 	case "limited":
 		noticef("%s was limited %v ago at %s, to %s. To remove the override, run %s.",
 			g.Name, age, ids(g.nodes), g.Limits, run)

@@ -53,6 +53,7 @@ func Diagnose(s Survey) fleetwire.Health {
 	d.checkTokens()
 	d.checkValkey()
 	d.checkNodes()
+	d.checkRoutes()
 	d.checkVersions()
 	d.compareRegions()
 	d.checkConditions()

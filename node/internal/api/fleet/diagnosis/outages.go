@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -12,12 +13,26 @@ import (
 // maxOutages caps the hosts that get a sentence of their own.
 const maxOutages = 10
 
+// checkRoutes reports the routes that are down. Unlike other hosts, an operator has configured their backends.
+func (d *diagnosis) checkRoutes() {
+	byRoute := make(map[string][]Node)
+	for _, n := range d.Nodes {
+		for _, route := range n.DownRoutes {
+			byRoute[route] = append(byRoute[route], n)
+		}
+	}
+	for _, route := range slices.Sorted(maps.Keys(byRoute)) {
+		d.Faultf("Route %s is down at %s: no backend works. Start its backends, or see their health in `aquifer status` there.",
+			route, ids(byRoute[route]))
+	}
+}
+
 // checkOutages sums up the outages of the nodes in the scope, and returns each host once.
 func (d *diagnosis) checkOutages() (hosts []fleetwire.DownHost) {
 	var parts []fleetwire.DownHost
 	for _, n := range d.inScope() {
 		for _, h := range n.DownHosts {
-			pauses := func(c Condition) bool { return c.Kind == "paused" && c.Name == h.Host }
+			pauses := func(c Condition) bool { return c.Kind == "paused" && c.Route == "" && c.Name == h.Host }
 			h.Paused = h.Webhooks == 0 && slices.ContainsFunc(n.Conditions, pauses)
 			parts = append(parts, h)
 		}
@@ -33,9 +48,24 @@ func (d *diagnosis) checkOutages() (hosts []fleetwire.DownHost) {
 			hosts = append(hosts, h)
 		}
 	}
+	for i := range hosts {
+		d.addPausedJobs(&hosts[i])
+	}
 	slices.SortStableFunc(hosts, mostWaiting)
 	d.Outages = describeOutages(hosts)
 	return hosts
+}
+
+// addPausedJobs adds the nodes that cannot find a host down, because they have paused it since they started.
+func (d *diagnosis) addPausedJobs(sum *fleetwire.DownHost) {
+	for _, n := range d.inScope() {
+		for _, c := range n.Conditions {
+			if c.Name == sum.Host && c.Jobs > 0 && sum.Jobs > 0 && !sum.Partial && !slices.Contains(sum.Nodes, n.ID) {
+				sum.Jobs += c.Jobs
+				sum.Nodes = slices.Sorted(slices.Values(append(slices.Clone(sum.Nodes), n.ID)))
+			}
+		}
+	}
 }
 
 func addOutage(sum *fleetwire.DownHost, h fleetwire.DownHost) {

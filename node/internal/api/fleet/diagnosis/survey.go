@@ -38,6 +38,8 @@ type Checks struct {
 	Conditions []Condition `json:"conditions,omitempty"`
 	// DownHosts has an element for each target and each receiver that is down.
 	DownHosts []fleetwire.DownHost `json:"down_hosts,omitempty"`
+	// DownRoutes names the routes of which no backend works, unless they are paused.
+	DownRoutes []string `json:"down_routes,omitempty"`
 	// Valkey maps the address of each Valkey that the node uses to its error, or to "".
 	Valkey map[string]string `json:"valkey"`
 	// CutOff lists the addresses to which only its peers can connect.

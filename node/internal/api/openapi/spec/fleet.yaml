@@ -69,6 +69,7 @@ components:
       properties:
         kind: {type: string, description: "`paused`, `limited`, `rejected`, `failed`, `region`, `node` or `other`."}
         subject: {type: string, description: "A host, a backend, a receiver, a region or a node."}
+        route: {type: string, description: "The route of a paused backend, or `pool@ID`."}
         nodes: {type: array, items: {type: string}, description: The nodes that have the override or the undelivered webhooks.}
         at: {type: integer, format: int64, description: "When the latest of those began, in Unix ms."}
         limits: {type: string, description: "The limits of an override, such as `rps 5`."}

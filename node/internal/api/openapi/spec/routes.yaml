@@ -31,6 +31,8 @@ components:
         url: {type: string, description: Empty if the route has a pool.}
         pool_id: {type: string, description: "The pool of a route with `urls`, `backends` or `pool`."}
         listen: {type: string, description: "The configured address of the route's own port, if it has one."}
+        down: {type: boolean, description: No backend works.}
+        paused: {type: boolean, description: An operator has paused the whole route.}
         owner_id: {type: string, description: "The cluster member that schedules and counts all calls of a route with a pool or `max_concurrent: auto`."}
         in_flight: {type: integer, description: "All requests in flight to the route's target, as in `GET /targets`. Absent if 0, and in the view of one user."}
         keys: {type: array, items: {$ref: "#/components/schemas/RouteKey"}}

@@ -45,6 +45,7 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/Host"}
         - {$ref: "#/components/parameters/BackendRoute"}
+        - {$ref: "#/components/parameters/OnlyHost"}
         - {$ref: "#/components/parameters/PauseScope"}
       responses: &overrideResponses
         "200": {$ref: "#/components/responses/Targets"}
@@ -61,6 +62,7 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/Host"}
         - {$ref: "#/components/parameters/BackendRoute"}
+        - {$ref: "#/components/parameters/OnlyHost"}
         - {$ref: "#/components/parameters/PauseScope"}
       responses: *overrideResponses
   /targets/{host}/limits:
@@ -84,7 +86,8 @@ paths:
       responses: *overrideResponses
 components:
   parameters:
-    BackendRoute: {name: route, in: query, description: Restricts the backends to those of this route., schema: {type: string}}
+    BackendRoute: {name: route, in: query, description: "Restricts the backends to those of this route, or of `pool@ID`.", schema: {type: string}}
+    OnlyHost: {name: only, in: query, description: "Changes only the host, and no route or backend with that name or address.", schema: {type: string, enum: [host]}}
     PauseScope:
       name: scope
       in: query
@@ -129,6 +132,16 @@ components:
         pending_webhooks: {type: integer, description: The number of webhooks that the node had for a host when it was resumed.}
         only_this_node: {type: boolean, description: "There are other nodes, which the change does not cover."}
         scope: {type: string, enum: [node, region, fleet], description: Confirms the parameter `scope`.}
+        summary: {type: string, description: "What a change has reached, in words."}
+        warnings:
+          type: array
+          description: What a change has left.
+          items:
+            type: object
+            required: [kind, text]
+            properties:
+              kind: {type: string, description: "`unconfirmed`, `only_this_node`, `region_running`, `region_paused`, `region_unknown`, `backend` or `lower_limit`."}
+              text: {type: string}
     RegionBackend:
       type: object
       description: Another region's backends at the server of the backend with `pool_id` and `name`.
@@ -155,6 +168,18 @@ components:
         host: {type: string}
         state: {type: string, enum: [running, paused]}
         paused_nodes: {type: integer, description: "With a scope, the nodes that have paused the host. `state` is `paused` only if all have."}
+        status: {type: string, description: "With a scope, the state that the console and the command line show, such as `down`."}
+        overrides:
+          type: array
+          description: With a scope, each override of the limits, and how many nodes have it.
+          items:
+            type: object
+            required: [nodes]
+            properties:
+              rps: {type: number, format: double}
+              max_concurrent: {type: integer}
+              until: {type: integer, format: int64}
+              nodes: {type: integer}
         rps: {$ref: "#/components/schemas/TargetLimit"}
         max_concurrent: {$ref: "#/components/schemas/TargetLimit"}
         shared: {$ref: "#/components/schemas/SharedLimits"}

@@ -27,6 +27,7 @@ components:
       properties:
         name: {type: string}
         summary: {type: string, description: "The state in a few sentences, for a person. It may contain a client's text."}
+        down: {type: boolean, description: No backend works.}
         overloaded_since: {type: integer, format: int64, description: In Unix ms. Absent while the route keeps up.}
         waiting: {type: integer, format: int64}
         in_flight: {type: integer, format: int64}

@@ -9,6 +9,7 @@ paths:
       parameters:
         - {name: user_id, in: query, schema: {type: string}, description: Only this user.}
         - {name: route, in: query, schema: {type: string}, description: Only this route.}
+        - {name: scope, in: query, schema: {type: string, enum: [node, region, fleet]}, description: Whose unfinished calls count. The default is `region`.}
       responses:
         "200":
           description: The users that have unfinished calls, usage today or limits of their own, ordered by user and route.

@@ -1,6 +1,6 @@
 // The faults of the fleet, and the hosts that are down and the notices of a scope, as aquifer fleet shows them.
 
-import { actionButton } from "../actions.js";
+import { actionButton, openDialog, steady } from "../actions.js";
 import { get } from "../api.js";
 import { code, notice } from "../components.js";
 import { h } from "../dom.js";
@@ -17,13 +17,15 @@ const reports = new Map(); // the { health, askedAt } of each scope
 addEventListener("reload", () => reports.forEach((report) => { report.askedAt = 0; })); // an action may have ended one
 
 /** Updates a scope's report in the background, because the node waits for all others. */
-export function refreshFaults(scope) {
+export function refreshFaults(scope, force) {
   const last = reports.get(scope);
-  if (Date.now() - last?.askedAt < refreshMS) return;
+  if (!force && Date.now() - last?.askedAt < refreshMS) return;
   const report = { ...last, askedAt: Date.now() };
   reports.set(scope, report);
   get("fleet/health", { scope }).then((health) => { report.health = health; }, () => { report.health = undefined; });
 }
+
+export const healthOf = (scope) => reports.get(scope)?.health ?? {};
 
 const describe = (text) => maskURLs(text).split("`").map((part, i) => (i % 2 ? code(part) : part));
 
@@ -33,48 +35,67 @@ function showJobs(label, filter, scope) {
   return h("a", { class: "button", href: href("jobs", filter), onclick: () => setScope(scope) }, label);
 }
 
-function pauseButton(host, paused, scope, where) {
+function pauseButton(name, paused, reach, where) {
   const label = `${paused ? "Pause" : "Resume"} it${where}`;
-  return actionButton(label, () => setPaused(host, paused, scope), { "aria-label": `${label}: ${host}` });
+  const subject = reach.route ? `${name} of route ${reach.route}` : name;
+  return actionButton(label, () => setPaused(name, paused, reach), { "aria-label": `${label}: ${subject}` });
+}
+
+function wholeHostButton(host, scope, where) {
+  const onclick = () => openDialog({
+    title: `Pause all of ${host}${where}?`,
+    text: "Only a path is down. A pause also stops the jobs for the host's other paths, and the calls of its routes.",
+    submit: "Pause the host",
+    danger: true,
+    action: () => setPaused(host, true, { scope }),
+  });
+  return h("button", { onclick }, `Pause the whole host${where}`);
 }
 
 /** A pause holds back only jobs, so the banner of a webhook receiver does not offer one. */
 function outage({ host, target, partial, jobs, webhooks, since, until, error, nodes }, { scope, where, notices }) {
   const waiting = [jobs > 0 && plural(jobs, "job"), webhooks > 0 && plural(webhooks, "webhook")].filter(Boolean);
-  const pausedAt = notices.find(({ kind, subject }) => kind === "paused" && subject === host)?.nodes ?? [];
+  const pausedAt = notices.find((n) => n.kind === "paused" && n.subject === host && !n.route)?.nodes ?? [];
   const paused = nodes.every((id) => pausedAt.includes(id));
   return notice("bad", "Down:", partial && "A path of ", `${maskURLs(target)} has been down since ${time(since)}. `,
     `Waiting at ${nodes.length > maxShown ? plural(nodes.length, "node") : nodes.join(", ")}: `,
-    h("b", {}, waiting.join(" and ")), paused && webhooks === 0 ? "." : `, which begin to fail at ${time(until)}.`,
+    h("b", {}, waiting.join(" and ")), paused && webhooks === 0 ? "." : `, which ${jobs + webhooks === 1 ? "begins" : "begin"} to fail at ${time(until)}.`,
     error && ` Last error: ${maskURLs(error)}`,
     buttons(
       jobs > 0 && showJobs("Show its jobs", { target: host, status: "queued" }, scope),
       webhooks > 0 && showJobs("Show its webhooks", { receiver: host, webhook: "pending" }, scope),
-      jobs > 0 && !paused && pauseButton(host, true, scope, where(scope))));
+      jobs > 0 && !paused && (partial ? wholeHostButton(host, scope, where(scope)) : pauseButton(host, true, { scope }, where(scope)))));
 }
 
 /** A notice has a scope if this node can end its condition. */
-function advice({ kind, subject, text, scope: reach }, { scope, where }) {
+function advice({ kind, subject, route, text, scope: reach }, { scope, where }) {
   const undelivered = kind === "rejected" || kind === "failed";
   return notice("warn", "Notice:", describe(text), buttons(
-    kind === "paused" && reach && pauseButton(subject, false, reach, where(reach)),
+    kind === "paused" && reach && pauseButton(subject, false, { scope: reach, route }, where(reach)),
     undelivered && showJobs("Show these webhooks", { receiver: subject, webhook: kind }, scope)));
 }
 
-/** Shows the first items, and folds the others away. */
-function firstOf(items, show, noun) {
+/** Shows the first items, and folds the others away. Each part is sorted by key, because the ranks change. */
+function firstOf(all, show, noun, key) {
+  const sorted = (items) => items.toSorted((a, b) => key(a).localeCompare(key(b)));
+  const items = steady(noun, [...sorted(all.slice(0, maxShown)), ...sorted(all.slice(maxShown))], key).map((item) => {
+    const element = show(item);
+    element.dataset.key = key(item); // keeps the focus on the same subject
+    return element;
+  });
   const rest = items.slice(maxShown);
-  return [items.slice(0, maxShown).map(show), rest.length > 0 && h("details", { "data-key": noun },
-    h("summary", {}, plural(rest.length, `more ${noun}`)), rest.map(show))];
+  return [items.slice(0, maxShown), rest.length > 0 && h("details", { "data-key": noun },
+    h("summary", {}, plural(rest.length, `more ${noun}`)), rest)];
 }
 
-export function faultNotices(scope, { withNotices } = {}) {
-  const health = reports.get(scope)?.health ?? {};
-  const { faults = [], regions = [], down_hosts: down = [], notice_details: notices = [] } = health;
+/** Returns the banners of a scope. kind selects its notices, and is true for all. */
+export function faultNotices(scope, kind) {
+  const { faults = [], regions = [], down_hosts: down = [], notice_details: notices = [] } = healthOf(scope);
   const context = { scope, notices, where: (of) => (regions.length > 1 ? ` ${inScope(of)}` : "") };
+  const selected = notices.filter((n) => kind === true || n.kind === kind);
   return [
-    faults.map((text) => notice("bad", "Fault:", describe(text))),
-    firstOf(down, (host) => outage(host, context), "outage"),
-    withNotices && firstOf(notices, (details) => advice(details, context), "notice"),
+    steady("faults", faults, String).map((text) => notice("bad", "Fault:", describe(text))),
+    firstOf(down, (host) => outage(host, context), "outage", ({ host }) => host),
+    firstOf(selected, (details) => advice(details, context), "notice", (n) => n.command ?? n.text),
   ];
 }

@@ -10,11 +10,14 @@ const sum = (items, value) => items.reduce((total, item) => total + value(item),
 
 /**
  * Returns the regions of a report. listed is the regions section of GET /health, and previous the last result of this function.
+ * diagnosed has the regions of GET /fleet/health, which tells a drained one from one that is down.
  * A region's flows are its requests a second to other regions, and its latencies are its round trips to them.
  */
-export function regionsOf(report, listed, previous = []) {
+export function regionsOf(report, listed, previous = [], diagnosed = []) {
   const peers = report.regions.flatMap(({ nodes }) => nodes).flatMap((node) => node.load?.peers ?? []);
-  return report.regions.map((region) => {
+  return report.regions.map((reported) => {
+    const drained = diagnosed.find(({ name, state }) => name === reported.name && state === "drained");
+    const region = drained ? { ...reported, ...drained, nodes: reported.nodes.length > 0 ? reported.nodes : drained.nodes } : reported;
     const seen = listed.regions?.find(({ name }) => name === region.name);
     const nodes = nodesOf(region, previous.find(({ name }) => name === region.name)?.nodes ?? []);
     const loads = nodes.flatMap((node) => node.load ?? []);

@@ -8,7 +8,7 @@ import { bytes, count, duration, plural, rate } from "../format.js";
 import { href } from "../router.js";
 import { addReport, samplesOf } from "../samples.js";
 import { covered, fleetSwitch, scope } from "../scope.js";
-import { faultNotices, refreshFaults } from "./faults.js";
+import { faultNotices, healthOf, refreshFaults } from "./faults.js";
 import { noTargets, targetColumns, targetKey } from "./target-columns.js";
 import { load as loadTraffic, overloadNotices } from "./traffic.js";
 
@@ -29,7 +29,9 @@ function refreshTraffic() {
 
 export async function load(_, last) {
   const reach = { scope: scope() };
-  const continues = last?.report.scope === reach.scope && Date.now() - last.loadedAt < maxGapMS;
+  const isBack = (name) => !last.report.missing_nodes?.includes(name);
+  const continues = last?.report.scope === reach.scope && Date.now() - last.loadedAt < maxGapMS &&
+    !(last.withoutHistory.some(isBack) && Date.now() - last.historyAt > maxGapMS);
   const [list, report, health, history] = await Promise.all([
     get("targets", { ...reach, top: 5 }), get("stats", reach), get("health"), !continues && get("stats/history", reach),
   ]);
@@ -37,7 +39,7 @@ export async function load(_, last) {
   refreshFaults(reach.scope);
   const samples = addReport(history ? samplesOf(history) : last.samples, report);
   const withoutHistory = history ? history.missing_nodes ?? [] : last.withoutHistory;
-  return { ...list, report, health, samples, withoutHistory, loadedAt: Date.now() };
+  return { ...list, report, health, samples, withoutHistory, historyAt: history ? Date.now() : last.historyAt, loadedAt: Date.now() };
 }
 
 export function view({ targets, total, report, health, samples, withoutHistory }, { stats, parameters }) {
@@ -47,14 +49,14 @@ export function view({ targets, total, report, health, samples, withoutHistory }
   const current = (perSecond) => (perSecond === undefined ? "–" : rate(perSecond < 10 ? Number(perSecond.toFixed(1)) : Math.round(perSecond)));
   const { sums, delayed } = report;
   const thisNode = [location.host, `up ${duration(stats.time - stats.started_at)}`,
-    ...resources(health.admission), ...copies(health.replication)].join(" · ");
+    ...resources(health.admission), ...copies(health.replication), ...allClear(healthOf(report.scope))].join(" · ");
   const alone = covered(report) === "this node";
   return [
     heading(alone ? title : `${title} of ${covered(report)}`, alone ? thisNode : `This node: ${thisNode}`,
       fleetSwitch(report),
       ranges.map((r) => h("a", { class: "button", href: href("", { minutes: r.minutes }), "aria-current": r === range && "true" }, r.label))),
     stats.draining && notice("warn", "The node is shutting down.", "The node rejects new jobs."),
-    faultNotices(report.scope, { withNotices: true }),
+    faultNotices(report.scope, true),
     missingNodes(report.missing_nodes),
     historyNotice(report, withoutHistory),
     overloadNotices(traffic.report),
@@ -90,6 +92,8 @@ function historyNotice({ missing_nodes: missing = [] }, withoutHistory) {
 function resources({ memory_mb: memory, db_bytes: store }) {
   return memory === undefined ? [] : [`memory ${bytes(memory * 2 ** 20)}`, `store ${bytes(store)}`];
 }
+
+const allClear = ({ faults, down_hosts: down }) => (faults?.length === 0 && !down ? ["no faults in the fleet"] : []);
 
 const copies = (replication) => (replication ? [`${plural(replication.jobs_without_copy, "job")} without a copy`] : []);
 

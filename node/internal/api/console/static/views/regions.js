@@ -5,16 +5,18 @@ import { badge, card, code, empty, heading, muted, note, notice, table } from ".
 import { h } from "../dom.js";
 import { count, plural } from "../format.js";
 import { maskURLs } from "../secrets.js";
-import { faultNotices, refreshFaults } from "./faults.js";
+import { faultNotices, healthOf, refreshFaults } from "./faults.js";
 import { fleetMap } from "./fleet-map.js";
 import { condition, failedRoutes, milliseconds, perSecond, regionsOf } from "./fleet-model.js";
 
 export const title = "Regions";
 
+const statesOf = (status) => `${status?.regions?.map(({ state }) => state)}`;
+
 export async function load(_, last) {
   const { regions: status } = await get("health");
-  refreshFaults("fleet");
-  return status ? { status, regions: regionsOf(await get("fleet"), status, last?.regions) } : {};
+  refreshFaults("fleet", last?.status && statesOf(status) !== statesOf(last.status));
+  return status ? { status, regions: regionsOf(await get("fleet"), status, last?.regions, healthOf("fleet").regions) } : {};
 }
 
 export function view({ status, regions }) {
@@ -27,7 +29,7 @@ export function view({ status, regions }) {
   }
   return [
     heading(title, `${plural(regions.length, "region")} · This node is in ${status.self} · ${status.provider} discovery`),
-    faultNotices("fleet"),
+    faultNotices("fleet", true),
     status.discovery_error && notice("warn", "Discovery failed:", maskURLs(status.discovery_error)),
     regions.length === 1 && notice("warn", "No other region was found."),
     h("div", { class: "fleet-page" },
@@ -54,7 +56,7 @@ function explanation(region) {
   const failed = failedRoutes(region).map((route) => `/via/${route.name}`);
   const flows = [...region.flows].toSorted(([, a], [, b]) => b - a).map(([to, rate]) => `${perSecond(rate, " calls")} to ${to}`);
   const sentences = [
-    region.error && `The last request failed: ${maskURLs(region.error)}.`,
+    region.error && region.state !== "drained" && `The last request failed: ${maskURLs(region.error)}.`,
     failed.length > 0 && `No backend of ${failed.join(", ")} is healthy.`,
     flows.length > 0 && h("strong", {}, `${region.name} sends ${flows.join(" and ")}.`),
   ].filter(Boolean);

@@ -1,13 +1,14 @@
 // The routes page: the quotas, waits and tokens of each API key and model, and the state of each backend.
 
 import { actionButton } from "../actions.js";
-import { get, post, query } from "../api.js";
+import { get } from "../api.js";
 import { actions, badge, card, code, empty, field, filters, heading, link, meter, muted, note, table } from "../components.js";
 import { h } from "../dom.js";
 import { compact, count, duration, isUnlimited, percent, plural } from "../format.js";
 import { href } from "../router.js";
 import { maskURLs } from "../secrets.js";
 import { limitName, perMinute, quotaName, timeToDrain } from "./bottleneck.js";
+import { setPaused } from "./targets.js";
 
 const maxRows = 50;
 const maxModels = 5;
@@ -37,11 +38,11 @@ export function view({ routes, forbidden }, { parameters, stats }) {
   ];
 }
 
-function route({ name, url, listen, pool_id: pool, owner_id: owner, in_flight: inFlight, keys, backends = [], prompt_cache: cache }, now) {
+function route({ name, down, paused, url, listen, pool_id: pool, owner_id: owner, in_flight: inFlight, keys, backends = [], prompt_cache: cache }, now) {
   const listed = keys.length > maxRows ? keys.toSorted((a, b) => b.waiting - a.waiting || b.calls - a.calls).slice(0, maxRows) : keys;
   return card({
     title: name,
-    aside: muted([code(listen ?? `/via/${name}`), ` → ${pool ? `pool ${pool}` : maskURLs(url)}`, inFlight > 0 && inFlightNote(inFlight, keys),
+    aside: muted([(paused || down) && [badge(paused ? "paused" : "down"), " "], code(listen ?? `/via/${name}`), ` → ${pool ? `pool ${pool}` : maskURLs(url)}`, inFlight > 0 && inFlightNote(inFlight, keys),
       owner && ` · scheduled by ${owner}`,
       cache && ` · ${percent(cache.hit_rate)} cache hits${cache.estimated ? " (estimated)" : ""}`]),
     footer: keys.length + backends.length > 0 && [link(href("jobs", { target: pool ? `pool@${pool}` : new URL(url).host }), "Show jobs"),
@@ -79,13 +80,9 @@ function health(backend) {
 }
 
 function pauseButton(routeName, { name, paused }) {
-  const [label, action, result] = paused ? ["Resume", "resume", "gets calls again"] : ["Pause", "pause", "gets no new calls"];
-  const toggle = async () => {
-    const { missing_nodes: missing } = await post(`targets/${encodeURIComponent(name)}/${action}${query({ route: routeName })}`);
-    if (missing?.length > 0) throw new Error(`${missing.join(", ")} did not confirm. The other nodes have applied it.`);
-    return `${name} ${result}.`;
-  };
-  return actions(actionButton(label, toggle, { "aria-label": `${label} ${name}` }));
+  const label = paused ? "Resume" : "Pause";
+  const toggle = () => setPaused(name, !paused, { route: routeName });
+  return actions(actionButton(label, toggle, { "aria-label": `${label} ${name}`, "data-key": `${routeName} ${name}` }));
 }
 
 const backendColumns = (now) => [

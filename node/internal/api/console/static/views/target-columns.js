@@ -17,12 +17,7 @@ export const targetColumns = [
   { label: "Time to drain", kind: "number", cell: timeToDrain },
 ];
 
-/** The states have the names that aquifer targets prints. */
-function stateBadge({ state, rps, paused_nodes: pausedNodes }) {
-  if (state === "paused" || rps.source === "paused") return badge("paused");
-  if (pausedNodes > 0) return badge(`paused on ${plural(pausedNodes, "node")}`, "warn");
-  return badge({ pool_empty: "no members", target_down: "down" }[rps.source] ?? "running");
-}
+export const stateBadge = ({ status }) => badge(status, status.startsWith("paused") ? "warn" : undefined);
 
 const breakerNote = ({ breaker: { state, reason } }) =>
   state === "open" && note(`breaker open${reason ? `: ${reason.replaceAll("_", " ")}` : ""}`);

@@ -1,10 +1,10 @@
 // The targets page: each target's pace and backlog, with pause, resume and limits.
 
-import { actionButton, openDialog } from "../actions.js";
-import { get, post, put } from "../api.js";
+import { actionButton, openDialog, steady } from "../actions.js";
+import { get, nodeTime, post, put, query } from "../api.js";
 import { actions, card, empty, field, filters, heading, missingNodes, table } from "../components.js";
 import { h } from "../dom.js";
-import { count, plural, time } from "../format.js";
+import { count, plural, rate, time } from "../format.js";
 import { covered, fleetSwitch, inScope, scope } from "../scope.js";
 import { noTargets, targetColumns, targetKey } from "./target-columns.js";
 
@@ -15,64 +15,75 @@ export const title = "Targets";
 export const load = ({ parameters }) => get("targets", { scope: scope(), top: maxRows, contains: parameters.contains?.trim() });
 
 export function view(report, { parameters }) {
-  const { targets, total } = report;
+  const { targets } = report;
   return [
     heading(title, `The servers that get jobs from ${covered(report)}.`, fleetSwitch(report)),
     missingNodes(report.missing_nodes),
     filters("targets", field("Name contains", { name: "contains", type: "search", value: parameters.contains ?? "" })),
-    targets.length > 0 ? list(targets, total)
+    targets.length > 0 ? list(report)
       : parameters.contains ? empty("No target matches", "The node lists a target until it has been idle for an hour or more.")
       : noTargets(),
   ];
 }
 
-function list(targets, total) {
+function list(report) {
+  const { targets, total } = report;
   // The rows are sorted by name, so that a button does not move away under the pointer when backlogs change.
-  const rows = targets.toSorted((a, b) => targetKey(a).localeCompare(targetKey(b)));
+  const rows = steady("targets", targets.toSorted((a, b) => targetKey(a).localeCompare(targetKey(b))), targetKey);
   const footer = total > rows.length
     ? `The ${rows.length} largest backlogs of ${count(total)} targets. Search to find the others.`
     : plural(total, "target");
-  return card({ footer }, table([...targetColumns, { label: "Actions", kind: "number wide", cell: buttons }], rows, targetKey));
+  const columns = [...targetColumns, { label: "Actions", kind: "number wide", cell: (t) => buttons(t, report) }];
+  return card({ footer }, table(columns, rows, targetKey));
 }
 
 const path = (host, action) => `targets/${encodeURIComponent(host)}/${action}`;
 
-/** Pauses or resumes a host, and returns a message for the operator. */
-export async function setPaused(host, paused, reach) {
-  const [action, result] = paused ? ["pause", "Paused"] : ["resume", "Resumed"];
-  const list = await post(`${path(host, action)}?scope=${reach}`);
-  const regions = (list.other_regions ?? []).filter((r) => r.state === "unknown").map((r) => `region ${r.region}`);
-  const missing = new Set([...(list.missing_nodes ?? []), ...regions]);
-  if (missing.size > 0) throw new Error(`${result} ${host}, but ${[...missing].join(", ")} did not confirm it.`);
-  return `${result} ${host} ${list.backends ? inScope(reach) : "on this node"}.`;
-}
+/** Pauses or resumes a backend of a route, or without a route only a host. */
+export const setPaused = (name, paused, { scope: reach, route }) =>
+  post(path(name, paused ? "pause" : "resume") + query({ scope: reach, route, only: !route && "host" }));
 
-function buttons({ host, state, paused_nodes: pausedNodes, ordered }) {
-  const toggle = (label, paused) => actionButton(label, () => setPaused(host, paused, scope()), { "aria-label": `${label} ${host}`, "data-key": "pause" });
+/** The buttons keep the scope of the report on the screen, also while that of another one is loading. */
+function buttons(target, report) {
+  const { host, state, paused_nodes: pausedNodes } = target;
+  const toggle = (label, paused) => actionButton(label, () => setPaused(host, paused, { scope: report.scope }),
+    { "aria-label": `${label} ${host}`, "data-key": "pause" });
   return actions(
     state !== "paused" && toggle("Pause", true),
     pausedNodes > 0 && toggle("Resume", false),
-    h("button", { onclick: () => editLimits({ host, ordered }), "aria-label": `Limits of ${host}` }, "Limits"));
+    h("button", { onclick: () => editLimits(target, report), "aria-label": `Limits of ${host}` }, "Limits"));
 }
 
-function editLimits(target) {
-  const { rps, max_concurrent: maxConcurrent, until } = target.ordered ?? {};
-  const number = (label, name, attributes) => field(label, { name, type: "number", min: 1, ...attributes });
+const limitLabels = { rps: "Requests per second", max_concurrent: "Concurrent requests", ttl_seconds: "Expires after, in seconds" };
+
+function describeOverride({ rps, max_concurrent: slots, until, nodes }, all) {
+  const parts = [rps && rate(rps), slots && `${count(slots)} at once`, until && `until ${time(until)}`];
+  return h("p", {}, `${count(nodes)} of ${plural(all, "node")}: ${parts.filter(Boolean).join(", ")}`);
+}
+
+/** The form starts with the override that all nodes have. It replaces any others only with the operator's consent. */
+function editLimits({ host, overrides = [] }, { scope: reach, nodes, missing_nodes: missing }) {
+  const differ = overrides.some((o) => o.nodes < nodes) || Boolean(missing);
+  const { rps, max_concurrent: slots, until } = (!differ && overrides[0]) || {};
+  const left = until && Math.max(Math.round((until - nodeTime()) / 1000), 1);
+  const number = (name, attributes) => field(limitLabels[name], { name, type: "number", min: 1, ...attributes });
   openDialog({
-    title: `Limits of ${target.host}`,
-    text: [`These limits override the configuration of each node ${inScope()}. Empty both limits to remove the override.`,
-      until && ` The current override expires on ${time(until)}, and saving replaces that time.`],
+    title: `Limits of ${host}`,
+    text: `These limits override the configuration of each node ${inScope(reach)}. Empty all fields to remove the override.`,
     fields: [
-      number("Requests per second", "rps", { value: rps, min: 0.001, step: "any", placeholder: "as configured" }),
-      number("Concurrent requests", "max_concurrent", { value: maxConcurrent, placeholder: "as configured" }),
-      number("Expires after, in seconds", "ttl_seconds", { placeholder: "never" }),
+      number("rps", { value: rps, min: 0.001, step: "any", placeholder: "as configured" }),
+      number("max_concurrent", { value: slots, placeholder: "as configured" }),
+      number("ttl_seconds", { value: left, placeholder: "never" }),
+      differ && [overrides.map((o) => describeOverride(o, nodes)), missing && h("p", {}, `Not known: ${missing.join(", ")}`),
+        h("label", {}, h("span", {}, h("input", { type: "checkbox", name: "replace", required: true }), " Replace these overrides"))],
     ],
     submit: "Save limits",
-    action: async (values) => {
-      const limits = Object.entries(values).filter(([, value]) => value !== "").map(([name, value]) => [name, Number(value)]);
-      const { missing_nodes: missing } = await put(`${path(target.host, "limits")}?scope=${scope()}`, Object.fromEntries(limits));
-      if (missing) throw new Error(`Saved, but ${missing.join(", ")} did not confirm it.`);
-      return limits.length > 0 ? `Changed the limits of ${target.host}.` : `Removed the override of ${target.host}.`;
+    action: (values) => {
+      const limits = Object.keys(limitLabels).filter((name) => values[name]).map((name) => [name, Number(values[name])]);
+      return put(path(host, "limits") + query({ scope: reach }), Object.fromEntries(limits)).catch((error) => {
+        error.message = error.message.replace(/\b(rps|max_concurrent|ttl_seconds)\b/g, (name) => `"${limitLabels[name]}"`);
+        throw error;
+      });
     },
   });
 }

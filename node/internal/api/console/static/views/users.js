@@ -21,7 +21,7 @@ export async function load({ parameters: { user_id, days } }) {
   const range = ranges.find((r) => r.days === Number(days)) ?? ranges[0];
   const from = range.days ? utcDay(Date.now() - (range.days - 1) * dayMS) : "today";
   try {
-    const [report, current] = await Promise.all([get("usage", { from, user_id }), get("users", { user_id })]);
+    const [report, current] = await Promise.all([get("usage", { from, user_id }), get("users", { user_id, scope: "fleet" })]);
     const loadedAt = Date.now();
     const samples = range.days
       ? dailySamples(range.days, report.usage, loadedAt)
@@ -37,15 +37,21 @@ export async function load({ parameters: { user_id, days } }) {
 
 export const isLive = ({ error, loadedAt }) => !error && Date.now() - loadedAt > restMS;
 
-/** Joins the rows of GET /usage and GET /users into one for each user, the most tokens or backend time first. */
+/** Joins the rows of GET /usage and GET /users into one for each user, the largest first. */
 function byUser(usage, current) {
   const [used, active] = [usage, current].map((rows) => Map.groupBy(rows, (row) => row.user_id));
   const users = [...new Set([...used.keys(), ...active.keys()])].map((id) => {
     const routes = active.get(id) ?? [];
     return { id, routes, waiting: sum(routes, "waiting"), running: sum(routes, "running"), ...totals(used.get(id) ?? []) };
   });
-  return users.sort((a, b) => b.total_tokens - a.total_tokens || b.backend_seconds - a.backend_seconds ||
-    b.calls - a.calls || a.id.localeCompare(b.id));
+  const unit = unitOf(users);
+  return users.sort((a, b) => b[unit] - a[unit] || b.calls - a.calls || a.id.localeCompare(b.id));
+}
+
+/** Returns what compares the users. Not every API has tokens, so they count only if all who have used a backend have some. */
+function unitOf(users) {
+  const served = users.filter((user) => user.calls > user.failures);
+  return Object.keys(units).find((name) => served.length > 0 && served.every((user) => user[name] > 0)) ?? "calls";
 }
 
 export function view(data, { parameters }) {
@@ -66,9 +72,9 @@ function results({ range, users, samples, error }) {
   if (error) return empty("Enter a user ID", `The node responded: ${error.message}.`);
   if (users.length === 0) return empty(`No calls ${when}`, "A user appears with their first call through a route.");
   const all = totals(users);
-  const unit = Object.keys(units).find((name) => all[name] > 0); // not every API has tokens
+  const unit = unitOf(users);
   const share = (user, of = unit) => user[of] / all[of];
-  const footer = users.length > maxRows && `The ${maxRows} largest of ${count(users.length)} users. Search to find the others.`;
+  const footer = users.length > maxRows && `${maxRows} of ${count(users.length)} users: those who wait, and the largest. Search to find the others.`;
   const figures = [
     [`Tokens ${when}`, compact(all.total_tokens), inAndOut(all)],
     [`Calls ${when}`, count(all.calls), `${count(all.failures)} failed`],
@@ -83,7 +89,7 @@ function results({ range, users, samples, error }) {
   }
   return [
     tiles(...figures),
-    card({ footer }, table(columns(compares && share), users.slice(0, maxRows), (user) => user.id)),
+    card({ footer }, table(columns(compares && share), users.toSorted((a, b) => b.waiting - a.waiting).slice(0, maxRows), (user) => user.id)),
     usageCharts(samples, range.days ? "day" : "minute"),
     note(!range.days && "Today's charts start when this page is opened. Choose 7 days to see earlier usage."),
   ];
