@@ -32,6 +32,9 @@ func run(t *testing.T, names string, settings map[string]string, play func(f *fl
 		var regions []string
 		seeds := make(map[string][]string)
 		for name := range strings.FieldsSeq(names) {
+			if !slices.ContainsFunc(regions, func(r string) bool { return r[:3] == name[:3] }) {
+				f.Target(name[:3] + ".app.test")
+			}
 			n := f.NewNode(name)
 			f.nodes[name], n.KeepsWork = n, true
 			regions = append(regions, name[:3]+"="+n.URL())

@@ -1,6 +1,8 @@
 package regions_test
 
 import (
+	"fmt"
+	"net/http"
 	"regexp"
 	"strings"
 	"testing"
@@ -80,6 +82,8 @@ func withRoutesToOneServerEach(c *node.Config) {
 func TestNoticeEndsTheFleetsPauseOfARouteOrABackendEverywhere(t *testing.T) {
 	for name, route := range map[string]string{"api.test": "one", "pool@many": "many", "http://gpu.test": ""} {
 		run(t, 2, func(t *testing.T, w *world) {
+			w.Target("gpu.test")
+			time.Sleep(time.Minute) // the nodes find it healthy
 			at := w.ord[0].Client()
 			for _, scope := range []string{client.ScopeRegion, client.ScopeFleet} {
 				if _, err := at.SetPausedIn(t.Context(), scope, name, route, true); err != nil {
@@ -93,12 +97,50 @@ func TestNoticeEndsTheFleetsPauseOfARouteOrABackendEverywhere(t *testing.T) {
 				if strings.HasSuffix(notice.Command, " --fleet") != (scope == client.ScopeFleet) {
 					t.Errorf("%s in the %s: got %s", name, scope, notice.Text)
 				}
-				if _, err := at.SetPausedIn(t.Context(), notice.Scope, notice.Subject, "", false); err != nil {
+				if _, err := at.SetPausedIn(t.Context(), notice.Scope, notice.Subject, notice.Route, false); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(2 * time.Second)
 				w.wantNotices()
 			}
 		}, withRoutesToOneServerEach)
+	}
+}
+
+func TestRouteIsAFaultWhileItIsDownAndNotPaused(t *testing.T) {
+	for _, route := range []node.Route{{URL: "http://gpu.test"}, {Backends: []node.Backend{{URL: "http://gpu.test"}}}} {
+		run(t, 1, func(t *testing.T, w *world) {
+			at := w.ord[0].Client()
+			call := func() {
+				r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, w.ord[0].URL()+"/via/app/", http.NoBody)
+				if resp, err := w.Transport("caller.test").RoundTrip(r); err == nil {
+					resp.Body.Close()
+				}
+			}
+			wantFault := func(want bool) {
+				t.Helper()
+				health, err := w.ams[0].Client().FleetHealth(t.Context())
+				if got := fmt.Sprint(health.Faults); err != nil || strings.Contains(got, "Route app is down at ord-1") != want {
+					t.Errorf("%+v: got %s, %v", route, got, err)
+				}
+			}
+			for range 3 {
+				call()
+			}
+			wantFault(true)
+			for _, paused := range []bool{true, false} {
+				if _, err := at.SetPaused(t.Context(), "app", "", paused); err != nil {
+					t.Fatal(err)
+				}
+				wantFault(!paused)
+			}
+			w.Target("gpu.test")
+			time.Sleep(2 * time.Minute) // without calls
+			wantFault(false)
+		}, func(c *node.Config) {
+			if c.Regions.Self == "ord" {
+				c.Routes = map[string]node.Route{"app": route}
+			}
+		})
 	}
 }
