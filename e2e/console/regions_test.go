@@ -52,7 +52,7 @@ func TestRegionsPageDrawsFailuresAndTraffic(t *testing.T) {
 	p.inspect("regions-failures", "#/regions",
 		"No backend of /via/chat is healthy", "100 calls/s to ord", "the response had status 404", "0 of 1 node live", "Region syd is lost")
 	p.waitFor(`document.querySelector('[data-key="flow iad ord"]')?.textContent === "100 calls/s"`)
-	p.waitFor(`document.querySelector('svg.fleet').ariaLabel === "ams: live, iad: backends down, ord: live, syd: down"`)
+	p.waitFor(`document.querySelector('svg.fleet').ariaLabel === "ams: no response, iad: backends down, ord: live, syd: down"`)
 
 	nodeLost.Store(true)
 	p.see("1 of 2 nodes live", "50 calls/s to ord")

@@ -29,12 +29,12 @@ func run(t *testing.T, names string, settings map[string]string, play func(f *fl
 	file := writeFile(t, siteFile)
 	nodetest.Run(t, func(t *testing.T, world *nodetest.Fleet) {
 		f := &fleet{Fleet: world, t: t, nodes: make(map[string]*nodetest.Node)}
+		for backend := range strings.FieldsSeq("ams.app ord.app iad.app odr.app ams.www ord.www") {
+			f.Target(backend + ".test")
+		}
 		var regions []string
 		seeds := make(map[string][]string)
 		for name := range strings.FieldsSeq(names) {
-			if !slices.ContainsFunc(regions, func(r string) bool { return r[:3] == name[:3] }) {
-				f.Target(name[:3] + ".app.test")
-			}
 			n := f.NewNode(name)
 			f.nodes[name], n.KeepsWork = n, true
 			regions = append(regions, name[:3]+"="+n.URL())
