@@ -41,11 +41,24 @@ func (f *Forwarder) Post(ctx context.Context, id, path string, body []byte) ([]b
 
 // Get sends a signed GET to one member, and returns the result of read for the response, whatever its status.
 func (f *Forwarder) Get(ctx context.Context, id, path string, read func(status int, body io.Reader) error) error {
+	return f.exchange(ctx, id, http.MethodGet, path, Call{}, read)
+}
+
+// PostAndRead is Get for a POST with a JSON body.
+func (f *Forwarder) PostAndRead(ctx context.Context, id, path string, body []byte, read func(int, io.Reader) error) error {
+	return f.exchange(ctx, id, http.MethodPost, path, jsonCall(body), read)
+}
+
+func jsonCall(body []byte) Call {
+	return Call{Header: http.Header{"Content-Type": {"application/json"}}, Body: body}
+}
+
+func (f *Forwarder) exchange(ctx context.Context, id, method, path string, c Call, read func(int, io.Reader) error) error {
 	m, ok := f.Owners.candidates.get().member(id)
 	if !ok {
 		return fmt.Errorf("%s is not a member", id)
 	}
-	resp, err := f.request(ctx, m, http.MethodGet, path, Call{})
+	resp, err := f.request(ctx, m, method, path, c)
 	if err != nil {
 		return err
 	}
@@ -55,7 +68,7 @@ func (f *Forwarder) Get(ctx context.Context, id, path string, read func(status i
 
 // PostTo is Post for a node that may be missing from the roster. m needs an ID and an address.
 func (f *Forwarder) PostTo(ctx context.Context, m Member, path string, body []byte) ([]byte, error) {
-	resp, err := f.request(ctx, m, http.MethodPost, path, Call{Header: http.Header{"Content-Type": {"application/json"}}, Body: body})
+	resp, err := f.request(ctx, m, http.MethodPost, path, jsonCall(body))
 	if f.Owners.foreign.observe(m.ID, err) {
 		return nil, errWrongSecret // also once it has stopped, because it leaves no share to take
 	}

@@ -62,7 +62,7 @@ func (w *apiWiring) build(context.Context) error {
 		return err
 	}
 	c := api.Config{
-		Internal: w.allowsPeerFields, Jobs: w.jobs.records, Hub: w.jobs.hub, Cancel: w.jobs.canceller.Cancel,
+		Internal: w.allowsPeerFields, Jobs: w.jobs.records, Hub: w.jobs.hub, Watch: &w.jobs.watch, Cancel: w.jobs.canceller.Cancel,
 		Results: idempotency.NewReader(w.storage.store, w.storage.shared, w.cfg.Remote.ResultMaxBytes), Targets: w.jobs.targets,
 		Standing: w.jobs.targets.QueuePosition, Draining: w.draining.Load, Ready: w.features.Ready, ReadyForSites: w.features.ReadyForSites,
 		Health: w.features.Health, RetryAfter: w.storage.gate.RetryAfter, Live: w.jobs.liveProgress, Delivery: w.storage.recovery.Delivery,

@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/events"
+	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/admission"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/cancellation"
@@ -73,6 +74,7 @@ type jobParts struct {
 	hookRunner *runner.Webhooks
 	canceller  *cancellation.Canceller
 	completion *worker.Ending
+	watch      api.JobWatch
 	clients    *relay.Clients
 	hub        *events.Hub
 
@@ -266,6 +268,7 @@ func (w *jobWiring) newCompletion() *worker.Ending {
 }
 
 func (w *jobWiring) jobFinished(s job.Snapshot) {
+	w.watch.Changed(s.Job.ID)
 	if s.Job.Request.BatchLine != nil {
 		w.batches.service.Finished(s)
 	}

@@ -111,6 +111,7 @@ func (w *peerWiring) jobJoined(j *job.Job) {
 // jobsLeft is called for jobs that have gone to another node.
 func (w *peerWiring) jobsLeft(work []store.Handed) {
 	for _, h := range work {
+		w.jobs.watch.Changed(h.Job.ID)
 		if w.jobs.order.Covers(h.Job) {
 			w.jobs.order.Changed(h.Job)
 		}

@@ -35,7 +35,7 @@ type fileSubmitter struct {
 	file jobFile
 
 	overrides fileOverrides
-	results   resultPrinter // has no jobs without --wait
+	results   *resultPrinter // has no jobs without --wait
 
 	accepted, duplicates, rejected int
 	nextLine                       int // every earlier line has its final result
@@ -56,7 +56,9 @@ func (c *submitCommand) submitFile(p *process, node *client.Client) error {
 	}
 	defer in.Close()
 	f := &fileSubmitter{submitCommand: c, process: p, node: node, nextLine: max(c.FromLine, 1), reported: time.Now()}
-	f.overrides, f.results = overrides, resultPrinter{node: node, bodies: bodyReader{node, p.stderr}, out: p.stdout}
+	f.overrides = overrides
+	f.results = newResultPrinter(node, p)
+	defer f.results.close()
 	if f.file, err = openJobFile(bufio.NewReader(in)); err != nil {
 		return fail(exitUsage, "--file %s: %w", c.File, err)
 	}
@@ -136,7 +138,7 @@ func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []file
 // submitAll submits a batch until each job is accepted or rejected for good.
 func (f *fileSubmitter) submitAll(batch []fileJob) error {
 	for len(batch) > 0 {
-		if err := f.results.pollIfDue(); err != nil {
+		if err := f.results.err(); err != nil {
 			return f.explain(err)
 		}
 		results, err := f.send(batch)

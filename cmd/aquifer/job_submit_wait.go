@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -13,125 +12,107 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-const (
-	// pollParallelism is the number of jobs that are read at a time.
-	pollParallelism = 8
-	// The pause after a round of reads is pollPauseFactor times its duration, within the bounds, so that a long file costs the node
-	// little. The upper bound is far below the time for which a node keeps a result.
-	pollPauseFactor            = 3
-	minPollPause, maxPollPause = 100 * time.Millisecond, 30 * time.Second
-	// pollPatience is how long a node may be unreachable, as during a restart.
-	pollPatience = time.Minute
-)
-
-// pendingJob is a submitted job whose result has not been printed.
-type pendingJob struct {
-	line int
-	id   string
-}
-
-// resultPrinter prints the jobs of a file as they finish. It polls, because a stream would replace a job's webhook.
+// resultPrinter prints the jobs of a file as they finish, also while the rest is submitted. It does not use streams,
+// which would replace the jobs' webhooks.
 type resultPrinter struct {
 	node   *client.Client
 	bodies bodyReader
 	out    io.Writer
 
-	pending           []pendingJob
-	completed, failed int
-	nextPoll, reached time.Time // reached is when the node last responded
+	ctx     context.Context // its cause is the first error
+	stop    context.CancelCauseFunc
+	pending sync.WaitGroup
+
+	mu                            sync.Mutex // also guards out
+	unfinished, completed, failed int
+}
+
+func newResultPrinter(node *client.Client, p *process) *resultPrinter {
+	ctx, stop := context.WithCancelCause(context.Background())
+	return &resultPrinter{node: node, bodies: bodyReader{node, p.stderr}, out: p.stdout, ctx: ctx, stop: stop}
 }
 
 func (w *resultPrinter) add(line int, id string) {
-	w.pending, w.reached = append(w.pending, pendingJob{line, id}), time.Now()
+	w.mu.Lock()
+	w.unfinished++
+	w.mu.Unlock()
+	w.pending.Add(1)
+	w.follow(line, id)
 }
 
-// pollIfDue prints the jobs that have finished. The submitter calls it between batches, because the first results of a long file
-// would expire before its last job is accepted.
-func (w *resultPrinter) pollIfDue() error {
-	began := time.Now()
-	if began.Before(w.nextPoll) {
-		return nil
-	}
-	var unfinished []pendingJob
-	for len(w.pending) > 0 {
-		n := min(len(w.pending), pollParallelism)
-		left, err := w.poll(w.pending[:n])
-		if err != nil {
-			return err
+func (w *resultPrinter) follow(line int, id string) {
+	w.node.WaitFunc(w.ctx, id, func(j client.Job, err error) {
+		if _, later := temporary(err); later { // the node responds, and the job's own may return
+			w.follow(line, id)
+			return
 		}
-		unfinished, w.pending = append(unfinished, left...), w.pending[n:]
-	}
-	w.pending = unfinished
-	w.nextPoll = time.Now().Add(min(max(pollPauseFactor*time.Since(began), minPollPause), maxPollPause))
-	return nil
+		defer w.pending.Done()
+		if err := w.print(line, id, j, err); err != nil {
+			w.stop(err)
+		}
+	})
 }
 
-// poll reads jobs concurrently, prints those that have finished, and returns the others.
-func (w *resultPrinter) poll(jobs []pendingJob) (unfinished []pendingJob, _ error) {
-	got, errs := make([]client.Job, len(jobs)), make([]error, len(jobs))
-	var reading sync.WaitGroup
-	for i, p := range jobs {
-		reading.Go(func() { got[i], errs[i] = w.node.Get(context.Background(), p.id) })
+// print prints a job that has finished or is gone. waitErr is the error of waiting for it.
+func (w *resultPrinter) print(line int, id string, j client.Job, waitErr error) error {
+	if waitErr != nil && !fault.Is(waitErr, fault.NotFound) {
+		return waitErr
 	}
-	reading.Wait()
-	for i, p := range jobs {
-		done, err := w.print(p, got[i], errs[i])
-		if err != nil {
-			return nil, err
-		}
-		if !done {
-			unfinished = append(unfinished, p)
-		}
-	}
-	return unfinished, nil
-}
-
-// print prints a job if it has finished or is gone, and reports whether it did. readErr is the error of reading the job.
-func (w *resultPrinter) print(p pendingJob, j client.Job, readErr error) (done bool, _ error) {
-	_, later := temporary(readErr)
-	_, responded := errors.AsType[*client.Error](readErr)
-	if readErr == nil || responded {
-		w.reached = time.Now()
-	}
-	switch {
-	case fault.Is(readErr, fault.NotFound):
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.unfinished--
+	if j.Status == job.Completed {
+		w.completed++
+	} else {
 		w.failed++
-		return true, printJSON(w.out, struct {
+	}
+	if waitErr != nil {
+		return printJSON(w.out, struct {
 			Line  int    `json:"line"`
 			JobID string `json:"job_id"`
 			Error string `json:"error"`
-		}{p.line, p.id, "the node no longer has the job"})
-	case later, readErr != nil && !responded && time.Since(w.reached) < pollPatience:
-		return false, nil
-	case readErr != nil || !j.Status.Ended():
-		return false, readErr
-	case j.Status == job.Completed:
-		w.completed++
-	default:
-		w.failed++
+		}{line, id, "the node no longer has the job"})
 	}
-	w.bodies.completeResult(p.id, j.Result)
-	return true, printJSON(w.out, struct {
+	w.bodies.completeResult(id, j.Result)
+	return printJSON(w.out, struct {
 		Line int `json:"line"`
 		client.Job
-	}{p.line, j})
+	}{line, j})
 }
 
-// wait prints the remaining jobs, and reports the progress on stderr.
+// err returns the error that has ended the waits, or nil.
+func (w *resultPrinter) err() error { return context.Cause(w.ctx) }
+
+// close ends the waits, so that nothing more is printed.
+func (w *resultPrinter) close() {
+	w.stop(nil)
+	w.pending.Wait()
+}
+
+// wait returns when the remaining jobs are printed, and reports the progress on stderr.
 func (w *resultPrinter) wait(stderr io.Writer) error {
-	reported, last := time.Now(), len(w.pending)
-	for {
-		if err := w.pollIfDue(); err != nil {
+	done := make(chan struct{})
+	go func() {
+		w.pending.Wait()
+		close(done)
+	}()
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	for last, ended := -1, false; !ended; {
+		select {
+		case <-done:
+			ended = true
+		case <-ticker.C:
+		}
+		if err := w.err(); err != nil {
 			return err
 		}
-		left := len(w.pending)
-		if left == 0 || left != last && time.Since(reported) >= time.Second {
-			reported, last = time.Now(), left
-			_, _ = fmt.Fprintf(stderr, "%d completed, %d failed, %d unfinished\n", w.completed, w.failed, left)
+		w.mu.Lock()
+		if w.unfinished != last {
+			last = w.unfinished
+			_, _ = fmt.Fprintf(stderr, "%d completed, %d failed, %d unfinished\n", w.completed, w.failed, last)
 		}
-		if left == 0 {
-			return nil
-		}
-		<-time.After(time.Until(w.nextPoll))
+		w.mu.Unlock()
 	}
+	return nil
 }

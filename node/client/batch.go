@@ -37,15 +37,30 @@ type batchResponse struct {
 //
 // If the node rejects a job for now, it also rejects the later jobs with the same OrderKey. Resend them before the next batch.
 func (c *Client) SubmitBatch(ctx context.Context, jobs []Submission) ([]BatchResult, error) {
-	var body struct {
-		Jobs []submissionBody `json:"jobs"`
+	bodies := make([]submissionBody, len(jobs))
+	durability := ""
+	for i, s := range jobs {
+		bodies[i] = newSubmissionBody(s)
+		durability = higherDurability(durability, s.WithDurability)
 	}
-	q := request{method: http.MethodPost, path: "/jobs/batch", body: &body, header: http.Header{"Idempotency-Key": nil}}
-	for _, s := range jobs {
-		body.Jobs = append(body.Jobs, newSubmissionBody(s))
-		if asked := q.header.Get("X-Aqueduct-Durability"); s.WithDurability == "replicated" || s.WithDurability != "" && asked != "sync" && asked != "replicated" {
-			q.header.Set("X-Aqueduct-Durability", s.WithDurability)
-		}
+	return submitBatch(ctx, c, bodies, durability)
+}
+
+// higherDurability returns the level that covers both. The node rejects an unknown one.
+func higherDurability(a, b string) string {
+	if b == "replicated" || b != "" && a != "sync" && a != "replicated" {
+		return b
+	}
+	return a
+}
+
+func submitBatch[T any](ctx context.Context, c *Client, jobs []T, durability string) ([]BatchResult, error) {
+	q := request{
+		method: http.MethodPost, path: "/jobs/batch", body: map[string][]T{"jobs": jobs},
+		header: http.Header{"Idempotency-Key": nil},
+	}
+	if durability != "" {
+		q.header.Set("X-Aqueduct-Durability", durability)
 	}
 	got, err := fetch[batchResponse](ctx, c, q)
 	if err != nil {

@@ -1,9 +1,9 @@
 // Package client is the Go client for a node's HTTP API.
 //
-// It works over any http.RoundTripper. InProcess returns one that calls a handler directly, without a socket. The methods do
-// not retry. A caller may safely retry Submit, because the idempotency key prevents a second job. Only event streams and
-// response bodies reconnect automatically, and resume where they broke. ResumingTransport does the same for an SDK's calls
-// through a route.
+// It works over any http.RoundTripper. InProcess returns one that calls a handler directly, without a socket. Map runs many
+// jobs, and waits out rejections and restarts. Wait, event streams and response bodies reconnect, and ResumingTransport does
+// the same for an SDK's calls through a route. The other methods do not retry. A caller may safely retry Submit, because the
+// idempotency key prevents a second job.
 //
 // An error response from the node is returned as an *Error, which wraps a *fault.Error.
 package client
@@ -19,6 +19,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync"
 
 	"github.com/go-json-experiment/json"
 
@@ -46,33 +47,52 @@ type Client struct {
 
 	base      string
 	transport http.RoundTripper
+	slots     chan struct{} // a semaphore for short requests; nil with the caller's own transport
 	owners    *ownerCache
+	waits     waits
 }
 
 // New returns a client of the node at baseURL, such as http://localhost:8080. If transport is nil, the client uses
-// http.DefaultTransport.
+// a copy of http.DefaultTransport, and short requests queue for 256 connections. Streams and waits do not count.
 func New(baseURL string, transport http.RoundTripper) (*Client, error) {
 	u, err := url.Parse(baseURL)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || u.RawQuery != "" || u.Fragment != "" {
 		return nil, fmt.Errorf("base URL must be http:// or https:// with a host and without a query, got %q",
 			display.URL(baseURL))
 	}
+	var slots chan struct{}
 	if transport == nil {
-		transport = http.DefaultTransport
+		transport = defaultTransport()
+		slots = make(chan struct{}, maxShortRequests)
 	}
 	return &Client{
 		MaxBytes: DefaultMaxBytes, Reconnects: DefaultReconnects,
 		Token: strings.TrimSpace(os.Getenv(TokenVariable)), //nolint:forbidigo // a client is not configured by node.FromEnv
-		base:  strings.TrimSuffix(u.String(), "/"), transport: transport, owners: new(ownerCache),
+		base:  strings.TrimSuffix(u.String(), "/"), transport: transport, slots: slots, owners: new(ownerCache),
 	}, nil
 }
+
+const maxShortRequests = 256
+
+// defaultTransport keeps the connections of concurrent requests, of which http.DefaultTransport keeps two.
+var defaultTransport = sync.OnceValue(func() http.RoundTripper {
+	t, ok := http.DefaultTransport.(*http.Transport)
+	if !ok {
+		return http.DefaultTransport
+	}
+	t = t.Clone()
+	t.MaxIdleConns = 4 * maxShortRequests
+	t.MaxIdleConnsPerHost = maxShortRequests
+	return t
+})
 
 // request is one request to the node.
 type request struct {
 	method, path string
 	query        url.Values
 	header       http.Header
-	body         any // sent as JSON unless nil
+	body         any  // sent as JSON unless nil
+	waits        bool // the node may hold the request, so it needs no slot
 }
 
 func (q request) String() string { return q.method + " " + q.path }
@@ -126,6 +146,14 @@ type validator interface{ valid() bool }
 
 // call sends a request and decodes the JSON body of a 2xx response into out. Any other status is an error.
 func (c *Client) call(ctx context.Context, q request, out any) (_ http.Header, err error) {
+	if c.slots != nil && !q.waits {
+		select {
+		case c.slots <- struct{}{}:
+			defer func() { <-c.slots }()
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%s: %w", q, ctx.Err())
+		}
+	}
 	resp, err := c.send(ctx, q)
 	if err != nil {
 		return nil, err
@@ -154,11 +182,13 @@ func fetch[T any](ctx context.Context, c *Client, q request) (T, error) {
 	return out, err
 }
 
+var errOverMaxBytes = errors.New("the response is larger")
+
 // read reads a response body of at most MaxBytes.
 func (c *Client) read(r io.Reader) ([]byte, error) {
 	raw, err := io.ReadAll(io.LimitReader(r, int64(c.MaxBytes)+1))
 	if err == nil && len(raw) > c.MaxBytes {
-		err = fmt.Errorf("the response is larger than %d bytes", c.MaxBytes)
+		err = fmt.Errorf("%w than %d bytes", errOverMaxBytes, c.MaxBytes)
 	}
 	return raw, err
 }

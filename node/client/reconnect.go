@@ -41,8 +41,7 @@ func (r *reconnector) wait(ctx context.Context, err error) bool {
 		r.deadline = time.Now().Add(r.timeout)
 	}
 	left := time.Until(r.deadline)
-	limit := backoff.Delay(r.failures, minResumeDelay, maxResumeDelay)
-	delay := limit - rand.N(limit/2)
+	delay := resumeDelay(r.failures)
 	if e, ok := errors.AsType[*Error](err); ok {
 		delay += e.Fault.RetryAfter
 	}
@@ -54,6 +53,11 @@ func (r *reconnector) wait(ctx context.Context, err error) bool {
 	return true
 }
 
+func resumeDelay(failures int) time.Duration {
+	limit := backoff.Delay(failures, minResumeDelay, maxResumeDelay)
+	return limit - rand.N(limit/2)
+}
+
 func isDialError(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "dial"
@@ -63,7 +67,7 @@ func isDialError(err error) bool {
 func isTransient(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	if !ok {
-		return !errors.Is(err, ErrForeign)
+		return !errors.Is(err, ErrForeign) && !errors.Is(err, errOverMaxBytes)
 	}
 	switch e.Status {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusGatewayTimeout:

@@ -246,6 +246,9 @@ func (h *Hub) confirm(s *Subscription) {
 // allowed. Further calls do nothing.
 func (h *Hub) CloseAll() { h.closing.Do(func() { close(h.closed) }) }
 
+// Closed returns a channel that CloseAll closes.
+func (h *Hub) Closed() <-chan struct{} { return h.closed }
+
 // remove deletes t from the shard if it is still the job's topic.
 func (sh *shard) remove(id job.ID, t *topic) {
 	if sh.topics[id] == t {

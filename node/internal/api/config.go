@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"net/http"
 	"time"
@@ -55,11 +56,15 @@ type Memory interface {
 // Hub publishes job events. A job's terminal event is published only after Jobs returns the finished job.
 type Hub interface {
 	Subscribe(id job.ID) *events.Subscription
+	// Closed returns a channel that is closed when the node ends its clients' waits, before it stops.
+	Closed() <-chan struct{}
 }
 
 // Cluster forwards requests to the node that must serve them.
 type Cluster interface {
 	getter
+	// PostAndRead sends a JSON request to a member, and returns the result of read for the response.
+	PostAndRead(ctx context.Context, id, path string, body []byte, read func(status int, body io.Reader) error) error
 	// Ready returns a fault until the node knows the members.
 	Ready() error
 	// PeerIDs returns the IDs of the other members.
@@ -96,6 +101,7 @@ type Config struct {
 	Proxy  Proxy
 	Jobs   Jobs
 	Hub    Hub
+	Watch  *JobWatch
 	// Cancel cancels a job of this node and returns the job. For a job that has finished in another way, Cancel returns the job
 	// and a Conflict fault. If Cancel is nil, cancellations are rejected.
 	Cancel func(ctx context.Context, id job.ID) (job.Snapshot, error)

@@ -59,8 +59,10 @@ func Routes(c Config) []mux.Route {
 	batch.Submits = true
 	stream := h.aboutJob("GET /jobs/{id}/stream", lookup.stream)
 	stream.Waits = true
+	wait := h.forUsers("POST /jobs/wait", mux.UserInHandler, h.wait)
+	wait.Waits = true
 	all := []mux.Route{
-		submit, batch,
+		submit, batch, wait,
 		redrive, cancel, redeliver, remove,
 		proxy,
 		list,
@@ -105,6 +107,7 @@ func (h *handler) probeRoutes() []mux.Route {
 func (h *handler) peerRoutes() []mux.Route {
 	return append(h.v0120Routes(),
 		h.declare("POST "+chunkPath, mux.Peer, h.batchChunk),
+		h.declare("POST "+waitPath, mux.Peer, h.waitForPeer),
 		h.declare("GET "+redrivenPath, mux.Peer, h.redriven),
 		mux.Route{Pattern: "POST " + deletePath, Access: mux.Peer, Handler: http.HandlerFunc(h.deleteForPeer)},
 	)

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/go-json-experiment/json"
+
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -29,6 +31,36 @@ func (h *handler) withSecondLookup(seek func(lookup, http.ResponseWriter, *http.
 		}
 		return seek(lookup{handler: h, last: true}, w, r)
 	}
+}
+
+// foundJob is the response to GET /jobs/{id}, with the start of the result.
+type foundJob struct {
+	status   int
+	response *bufferedResponse
+
+	UserID string     `json:"user_id"`
+	Status job.Status `json:"status"`
+	Error  string     `json:"error"`
+	Result struct {
+		BodyTruncated    bool `json:"body_truncated"`
+		DecodedTruncated bool `json:"decoded_truncated"`
+	} `json:"result"`
+}
+
+// findJob looks for a job of any user wherever GET /jobs/{id} does.
+func (h *handler) findJob(r *http.Request, id job.ID) foundJob {
+	get := withPath(r, "/jobs/"+id.String())
+	get.Method = http.MethodGet
+	get.URL.RawQuery = onlyStart
+	get.Header = make(http.Header)
+	get.SetPathValue("id", id.String())
+	found := foundJob{response: &bufferedResponse{header: make(http.Header)}}
+	found.status = h.withSecondLookup(lookup.getJob)(found.response, get)
+	if json.Unmarshal(found.response.Bytes(), &found) != nil && found.status != http.StatusNotFound {
+		found.status = http.StatusBadGateway // a relayed response was cut off, or came from a gateway
+		found.Error = "the response of a node that may hold the job is unreadable"
+	}
+	return found
 }
 
 // forwardJobLookup handles a failed local lookup of a job. If the job was not found, it forwards the request to the node

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"net/http"
 
-	"github.com/go-json-experiment/json"
-
 	"github.com/aquifer-fleet/aquifer/internal/caller"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
@@ -99,24 +97,15 @@ func (h *handler) userOfJob(w http.ResponseWriter, r *http.Request) (user string
 	if s, err := h.Jobs.Get(r.Context(), id); err == nil {
 		return s.Job.Request.UserID, 0
 	}
-	get, found := r.Clone(r.Context()), &bufferedResponse{header: make(http.Header)}
-	get.Method, get.URL.Path, get.URL.RawPath, get.URL.RawQuery = http.MethodGet, "/jobs/"+id.String(), "", onlyStart
-	get.Header = make(http.Header)
-	status = h.withSecondLookup(lookup.getJob)(found, get)
-	var body struct {
-		UserID string `json:"user_id"`
-		Error  string `json:"error"`
-	}
-	switch err := json.Unmarshal(found.Bytes(), &body); {
-	case status == http.StatusNotFound:
+	switch found := h.findJob(r, id); {
+	case found.status == http.StatusNotFound:
 		return "", 0
 	case r.Context().Err() != nil:
 		return "", statusClientClosed
-	case err == nil && status == http.StatusOK:
-		return body.UserID, 0
-	case err != nil: // a relayed response was cut off, or came from a gateway
-		status, body.Error = http.StatusBadGateway, "the response of a node that may hold the job is unreadable"
+	case found.status == http.StatusOK:
+		return found.UserID, 0
+	default:
+		w.Header().Set("Retry-After", cmp.Or(found.response.header.Get("Retry-After"), "1"))
+		return "", writeJSON(w, found.status, errorBody{Error: found.Error})
 	}
-	w.Header().Set("Retry-After", cmp.Or(found.header.Get("Retry-After"), "1"))
-	return "", writeJSON(w, status, errorBody{Error: body.Error})
 }

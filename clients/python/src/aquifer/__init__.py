@@ -1,8 +1,9 @@
 """Client for Aquifer, a load balancer with a durable queue."""
 
 from ._client import AsyncClient, Client
-from ._errors import APIError, GapError, InvalidSignatureError, SessionError, SkippedNodesError
+from ._errors import APIError, GapError, InvalidSignatureError, MapError, SessionError, SkippedNodesError
 from ._events import Event
+from ._map import MapProgress
 from ._response import AsyncJobResponse, JobResponse
 from ._run import Run, RunOptions, run, start
 from ._schema import (
@@ -38,6 +39,8 @@ __all__ = [
     "Job",
     "JobFilter",
     "JobResponse",
+    "MapError",
+    "MapProgress",
     "Message",
     "Progress",
     "Receipt",

@@ -1,9 +1,9 @@
 """The requests and responses of the job API, without I/O. Client and AsyncClient send them."""
 
 import base64
+import json
 import math
 import os
-import time
 from collections.abc import Iterable, Mapping
 from typing import Any, cast
 from urllib.parse import quote
@@ -14,11 +14,15 @@ from ._errors import APIError, json_object, response_error
 from ._events import EventSource
 from ._pages import Pages
 from ._response import BodySource
-from ._retry import Backoff, is_transient
 from ._schema import Appended, Durability, Job, JobFilter, Receipt, SessionName, Submission
+from ._steps import WAITS
 
 # The node writes to an event stream every 15 s.
 _MAX_SILENCE = 45.0
+# A node may need this long to find that the nodes of some jobs do not respond.
+_MAX_SEARCH = 20.0
+
+_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
 
 Headers = Mapping[str, str] | None
 
@@ -40,19 +44,30 @@ class API:
         self.patience = patience
 
     def submit(self, job: Submission, durability: Durability | None) -> httpx2.Request:
-        return self._post("/jobs", _encode(job), durability)
+        return self._post("/jobs", encode_job(job), durability)
 
     def batch(self, jobs: Iterable[Submission], durability: Durability | None) -> httpx2.Request:
-        return self._post("/jobs/batch", {"jobs": [_encode(job) for job in jobs]}, durability)
+        return self.encoded_batch([encode_job(job) for job in jobs], durability)
 
-    def _post(self, path: str, body: object, durability: Durability | None) -> httpx2.Request:
-        headers = self._headers | ({"X-Aqueduct-Durability": durability} if durability else {})
-        return self._http.build_request("POST", self._base + path, json=body, headers=headers)
+    def encoded_batch(self, jobs: list[bytes], durability: Durability | None) -> httpx2.Request:
+        return self._post("/jobs/batch", b'{"jobs":[' + b",".join(jobs) + b"]}", durability)
+
+    def wait(self, ids: list[str], timeout: float) -> httpx2.Request:
+        body = _json({"job_ids": ids, "timeout_ms": math.ceil(1000 * timeout)})
+        request = self._post("/jobs/wait", body.encode(), None)
+        request.extensions["timeout"]["read"] = timeout + _MAX_SEARCH
+        if timeout:
+            request.extensions[WAITS] = True
+        return request
+
+    def _post(self, path: str, body: bytes, durability: Durability | None) -> httpx2.Request:
+        headers = self._headers | {"Content-Type": "application/json"}
+        if durability:
+            headers["X-Aqueduct-Durability"] = durability
+        return self._http.build_request("POST", self._base + path, content=body, headers=headers)
 
     def job(self, method: str, job_id: str, suffix: str = "", body: object = None) -> httpx2.Request:
-        if not job_id.strip("."):
-            raise ValueError(f"job_id must be the ID of a job, got {job_id!r}")
-        url = f"{self._base}/jobs/{quote(job_id, safe='')}{suffix}"
+        url = f"{self._base}/jobs/{quote(checked_id(job_id), safe='')}{suffix}"
         return self._http.build_request(method, url, json=body, headers=self._headers)
 
     def redrive(self, job_id: str, headers: Headers, webhook_headers: Headers) -> httpx2.Request:
@@ -97,12 +112,18 @@ class API:
         return BodySource(request, self.patience, offset, attempt)
 
 
-def _encode(job: Submission) -> dict[str, object]:
+def encode_job(job: Submission) -> bytes:
     fields = dict(job)
     if isinstance(body := job.get("body"), bytes):
         del fields["body"]
         fields["body_base64"] = base64.b64encode(body).decode()
-    return fields
+    return _json(fields).encode()
+
+
+def checked_id(job_id: str) -> str:
+    if not job_id.strip("."):
+        raise ValueError(f"job_id must be the ID of a job, got {job_id!r}")
+    return job_id
 
 
 def _header_changes(headers: Headers, webhook_headers: Headers) -> dict[str, dict[str, str]] | None:
@@ -110,22 +131,22 @@ def _header_changes(headers: Headers, webhook_headers: Headers) -> dict[str, dic
     return {field: dict(values) for field, values in changes.items() if values} or None
 
 
-def _decode(response: httpx2.Response, required: str) -> dict[str, Any]:
+def decode(response: httpx2.Response, required: str) -> dict[str, Any]:
     if response.is_success and required in (body := json_object(response)):
         return body
     raise response_error(response)
 
 
 def decode_receipt(response: httpx2.Response) -> Receipt:
-    return cast(Receipt, _decode(response, "job_id"))
+    return cast(Receipt, decode(response, "job_id"))
 
 
 def decode_appended(response: httpx2.Response) -> Appended:
-    return cast(Appended, _decode(response, "stream_id"))
+    return cast(Appended, decode(response, "stream_id"))
 
 
 def decode_job(response: httpx2.Response) -> Job:
-    return cast(Job, _decode(response, "job_id"))
+    return cast(Job, decode(response, "job_id"))
 
 
 def decode_batch(response: httpx2.Response) -> list[Receipt | APIError]:
@@ -133,28 +154,5 @@ def decode_batch(response: httpx2.Response) -> list[Receipt | APIError]:
         r["response"]
         if r["http_status"] in (200, 201)
         else APIError(r["http_status"], r["response"].get("error", ""), r["response"], r.get("retry_after_seconds"))
-        for r in _decode(response, "results")["results"]
+        for r in decode(response, "results")["results"]
     ]
-
-
-class Poll:
-    """The schedule of wait. It polls, because an event stream would make the node skip the job's webhook."""
-
-    def __init__(self, job_id: str, timeout: float | None, patience: float) -> None:
-        self._timeout_message = f"job {job_id} has not finished within {timeout} s"
-        self._deadline = math.inf if timeout is None else time.monotonic() + timeout
-        self._backoff = Backoff(patience)
-        self._interval = 0.0
-
-    def delay(self, error: Exception | None) -> float:
-        """Return the seconds until the next request, after an unfinished job or an error. Raise to give up."""
-        if error is None:
-            self._backoff.reset()
-            delay = self._interval = min(1.5 * self._interval + 0.01, 1.0)
-        elif is_transient(error):
-            delay = self._backoff.delay(error)
-        else:
-            raise error
-        if (left := self._deadline - time.monotonic()) <= 0:
-            raise TimeoutError(self._timeout_message) from error
-        return min(delay, left)

@@ -1,25 +1,28 @@
 """The synchronous and the asynchronous client of the job API."""
 
-import time
-from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterable, Iterator
+import threading
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Generator, Iterable, Iterator
 from contextlib import aclosing, asynccontextmanager, closing, contextmanager
 
 import anyio
 import httpx2
 from typing_extensions import Self, Unpack
 
-from ._api import API, Headers, Poll, decode_appended, decode_batch, decode_job, decode_receipt
+from ._api import API, Headers, checked_id, decode_appended, decode_batch, decode_job, decode_receipt
 from ._errors import APIError
 from ._events import Event
 from ._follow import afollow, follow
+from ._map import DEFAULT_MAX_UNFINISHED, END, Map, MapProgress, Next, advance
 from ._owners import OwnerCache
 from ._pages import apaginate, paginate
 from ._response import AsyncJobResponse, JobResponse
 from ._retry import DEFAULT_PATIENCE
 from ._schema import Appended, Durability, Job, JobFilter, Receipt, SessionName, Submission
+from ._steps import AsyncSender, Sender
+from ._wait import Park, Waits
 
 _TIMEOUT = httpx2.Timeout(60.0, connect=5.0)
-# Each open stream holds a connection, so a limit would block other calls.
+# Each open stream holds a connection, so a limit would block other calls. Sender limits the short requests.
 _LIMITS = httpx2.Limits(max_connections=None, max_keepalive_connections=100)
 
 
@@ -46,12 +49,14 @@ class Client:
         self._http = http_client or httpx2.Client(timeout=_TIMEOUT, limits=_LIMITS)
         self._api = API(self._http, base_url, token, patience)
         self._owners = OwnerCache()
+        self._sender = Sender(self._http)
+        self._waits = Waits(self._api)
 
     def submit(self, *, durability: Durability | None = None, **job: Unpack[Submission]) -> Receipt:
         """Submit a job. It is safe to repeat after any error, because the key prevents a second job."""
         request = self._api.submit(job, durability)
         with self._owners.hint(job, request) as learn:
-            return decode_receipt(learn(self._http.send(request)))
+            return decode_receipt(learn(self._sender.send(request)))
 
     def submit_batch(
         self, jobs: Iterable[Submission], *, durability: Durability | None = None
@@ -60,53 +65,88 @@ class Client:
 
         After a 429 or a 5xx, the later jobs with that job's order_key get 503. Resend them before the next batch.
         """
-        return decode_batch(self._http.send(self._api.batch(jobs, durability)))
+        return decode_batch(self._sender.send(self._api.batch(jobs, durability)))
 
     def get(self, job_id: str) -> Job:
         """Return a job with its attempts and, once it has finished, its stored result."""
-        return decode_job(self._http.send(self._api.job("GET", job_id)))
+        return decode_job(self._sender.send(self._api.job("GET", job_id)))
 
     def cancel(self, job_id: str) -> Job:
         """End an unfinished job and return it. A job that has finished in another way gives status 409."""
-        return decode_job(self._http.send(self._api.job("POST", job_id, "/cancel")))
+        return decode_job(self._sender.send(self._api.job("POST", job_id, "/cancel")))
 
     def redrive(self, job_id: str, *, headers: Headers = None, webhook_headers: Headers = None) -> Receipt:
         """Run a finished job again as a new job. The given headers replace those of the same names."""
-        return decode_receipt(self._http.send(self._api.redrive(job_id, headers, webhook_headers)))
+        return decode_receipt(self._sender.send(self._api.redrive(job_id, headers, webhook_headers)))
 
     def delete(self, job_id: str) -> None:
         """Delete a finished job with its result, and free its idempotency key. One with work left gives status 409."""
-        decode_receipt(self._http.send(self._api.job("DELETE", job_id)))
+        decode_receipt(self._sender.send(self._api.job("DELETE", job_id)))
 
     def list_jobs(self, **where: Unpack[JobFilter]) -> Generator[Job, None, None]:
         """Yield the jobs that match a filter, from newest to oldest."""
-        return paginate(self._http, self._api.list_jobs(where))
+        return paginate(self._sender, self._api.list_jobs(where))
 
     def cancel_jobs(self, *, all: bool = False, **where: Unpack[JobFilter]) -> list[str]:
         """Cancel the unfinished jobs that match a filter, and return their IDs. An empty filter needs all=True."""
-        return list(paginate(self._http, self._api.cancel_jobs(where, all)))
+        return list(paginate(self._sender, self._api.cancel_jobs(where, all)))
 
     def delete_jobs(self, *, all: bool = False, **where: Unpack[JobFilter]) -> list[str]:
         """Delete the finished jobs that match a filter, and return their IDs. An empty filter needs all=True."""
-        return list(paginate(self._http, self._api.delete_jobs(where, all)))
+        return list(paginate(self._sender, self._api.delete_jobs(where, all)))
 
     def redrive_jobs(
         self, *, headers: Headers = None, webhook_headers: Headers = None, **where: Unpack[JobFilter]
     ) -> list[Receipt]:
         """Redrive each matching job once. A filter without status and response_status selects failed jobs."""
-        return list(paginate(self._http, self._api.redrive_jobs(where, headers, webhook_headers)))
+        return list(paginate(self._sender, self._api.redrive_jobs(where, headers, webhook_headers)))
 
     def wait(self, job_id: str, *, timeout: float | None = None) -> Job:
-        """Return a job once it has completed or failed. After timeout seconds, raise TimeoutError; the job goes on."""
-        poll = Poll(job_id, timeout, self._api.patience)
-        while True:
-            error = None
-            try:
-                if (job := self.get(job_id))["status"] != "queued":
-                    return job
-            except (httpx2.TransportError, APIError) as caught:
-                error = caught
-            time.sleep(poll.delay(error))
+        """Return a job once it has completed or failed. After timeout seconds, raise TimeoutError; the job goes on.
+
+        Concurrent calls share their requests.
+        """
+        woken = threading.Event()
+        outcome = None
+        with closing(self._waits.wait(checked_id(job_id), timeout, woken.set)) as steps:
+            while not isinstance(step := steps.send(outcome), dict):
+                if isinstance(step, Park):
+                    woken.wait(step.seconds)
+                    woken.clear()
+                    outcome = None
+                else:
+                    outcome = self._sender.perform(step)
+        return step
+
+    def map(
+        self,
+        jobs: Iterable[Submission],
+        *,
+        ordered: bool = True,
+        max_unfinished: int = DEFAULT_MAX_UNFINISHED,
+        progress: Callable[[MapProgress], object] | None = None,
+        durability: Durability | None = None,
+    ) -> Generator[Job, None, None]:
+        """Run jobs, and yield them as they have finished: in their order, or else as soon as possible.
+
+        It reads jobs lazily, waits out a 429 and a restart, and yields a failed job like any other. For an invalid job
+        it raises MapError, after the results before it. Leaving the loop cancels nothing, and a second run with the
+        same idempotency keys repeats no call.
+        """
+        source = iter(jobs)
+        outcome: object = None
+        with closing(Map(self._api, ordered, max_unfinished, progress, durability).run()) as steps:
+            while (step := advance(steps, outcome)) is not None:
+                if isinstance(step, Next):
+                    try:
+                        outcome = next(source, END)
+                    except Exception as error:  # noqa: BLE001 - it is raised after the results before it
+                        outcome = error
+                elif isinstance(step, dict):
+                    outcome = None
+                    yield step
+                else:
+                    outcome = self._sender.perform(step)
 
     def events(
         self, job_id: str, *, last_event_id: str | None = None, observe: bool = False
@@ -130,7 +170,7 @@ class Client:
 
     def append(self, session_id: str, message_id: str, payload: object, **name: Unpack[SessionName]) -> Appended:
         """Write bytes or a JSON value into a WebSocket session. It is safe to repeat with the same message_id."""
-        return decode_appended(self._http.send(self._api.append(session_id, message_id, payload, name)))
+        return decode_appended(self._sender.send(self._api.append(session_id, message_id, payload, name)))
 
     def close(self) -> None:
         """Close the connections."""
@@ -157,64 +197,94 @@ class AsyncClient:
         self._http = http_client or httpx2.AsyncClient(timeout=_TIMEOUT, limits=_LIMITS)
         self._api = API(self._http, base_url, token, patience)
         self._owners = OwnerCache()
+        self._sender = AsyncSender(self._http)
+        self._waits = Waits(self._api)
 
     async def submit(self, *, durability: Durability | None = None, **job: Unpack[Submission]) -> Receipt:
         """See Client.submit."""
         request = self._api.submit(job, durability)
         with self._owners.hint(job, request) as learn:
-            return decode_receipt(learn(await self._http.send(request)))
+            return decode_receipt(learn(await self._sender.send(request)))
 
     async def submit_batch(
         self, jobs: Iterable[Submission], *, durability: Durability | None = None
     ) -> list[Receipt | APIError]:
         """See Client.submit_batch."""
-        return decode_batch(await self._http.send(self._api.batch(jobs, durability)))
+        return decode_batch(await self._sender.send(self._api.batch(jobs, durability)))
 
     async def get(self, job_id: str) -> Job:
         """See Client.get."""
-        return decode_job(await self._http.send(self._api.job("GET", job_id)))
+        return decode_job(await self._sender.send(self._api.job("GET", job_id)))
 
     async def cancel(self, job_id: str) -> Job:
         """See Client.cancel."""
-        return decode_job(await self._http.send(self._api.job("POST", job_id, "/cancel")))
+        return decode_job(await self._sender.send(self._api.job("POST", job_id, "/cancel")))
 
     async def redrive(self, job_id: str, *, headers: Headers = None, webhook_headers: Headers = None) -> Receipt:
         """See Client.redrive."""
-        return decode_receipt(await self._http.send(self._api.redrive(job_id, headers, webhook_headers)))
+        return decode_receipt(await self._sender.send(self._api.redrive(job_id, headers, webhook_headers)))
 
     async def delete(self, job_id: str) -> None:
         """See Client.delete."""
-        decode_receipt(await self._http.send(self._api.job("DELETE", job_id)))
+        decode_receipt(await self._sender.send(self._api.job("DELETE", job_id)))
 
     def list_jobs(self, **where: Unpack[JobFilter]) -> AsyncGenerator[Job, None]:
         """See Client.list_jobs."""
-        return apaginate(self._http, self._api.list_jobs(where))
+        return apaginate(self._sender, self._api.list_jobs(where))
 
     async def cancel_jobs(self, *, all: bool = False, **where: Unpack[JobFilter]) -> list[str]:
         """See Client.cancel_jobs."""
-        return [job_id async for job_id in apaginate(self._http, self._api.cancel_jobs(where, all))]
+        return [job_id async for job_id in apaginate(self._sender, self._api.cancel_jobs(where, all))]
 
     async def delete_jobs(self, *, all: bool = False, **where: Unpack[JobFilter]) -> list[str]:
         """See Client.delete_jobs."""
-        return [job_id async for job_id in apaginate(self._http, self._api.delete_jobs(where, all))]
+        return [job_id async for job_id in apaginate(self._sender, self._api.delete_jobs(where, all))]
 
     async def redrive_jobs(
         self, *, headers: Headers = None, webhook_headers: Headers = None, **where: Unpack[JobFilter]
     ) -> list[Receipt]:
         """See Client.redrive_jobs."""
-        return [r async for r in apaginate(self._http, self._api.redrive_jobs(where, headers, webhook_headers))]
+        return [r async for r in apaginate(self._sender, self._api.redrive_jobs(where, headers, webhook_headers))]
 
     async def wait(self, job_id: str, *, timeout: float | None = None) -> Job:
         """See Client.wait."""
-        poll = Poll(job_id, timeout, self._api.patience)
-        while True:
-            error = None
-            try:
-                if (job := await self.get(job_id))["status"] != "queued":
-                    return job
-            except (httpx2.TransportError, APIError) as caught:
-                error = caught
-            await anyio.sleep(poll.delay(error))
+        woken = anyio.Event()
+        outcome = None
+        with closing(self._waits.wait(checked_id(job_id), timeout, lambda: woken.set())) as steps:
+            while not isinstance(step := steps.send(outcome), dict):
+                if isinstance(step, Park):
+                    with anyio.move_on_after(step.seconds):
+                        await woken.wait()
+                    woken = anyio.Event()
+                    outcome = None
+                else:
+                    outcome = await self._sender.perform(step)
+        return step
+
+    async def map(
+        self,
+        jobs: Iterable[Submission] | AsyncIterable[Submission],
+        *,
+        ordered: bool = True,
+        max_unfinished: int = DEFAULT_MAX_UNFINISHED,
+        progress: Callable[[MapProgress], object] | None = None,
+        durability: Durability | None = None,
+    ) -> AsyncGenerator[Job, None]:
+        """See Client.map."""
+        source = aiter(jobs) if isinstance(jobs, AsyncIterable) else iter(jobs)
+        outcome: object = None
+        with closing(Map(self._api, ordered, max_unfinished, progress, durability).run()) as steps:
+            while (step := advance(steps, outcome)) is not None:
+                if isinstance(step, Next):
+                    try:
+                        outcome = next(source, END) if isinstance(source, Iterator) else await anext(source, END)
+                    except Exception as error:  # noqa: BLE001 - it is raised after the results before it
+                        outcome = error
+                elif isinstance(step, dict):
+                    outcome = None
+                    yield step
+                else:
+                    outcome = await self._sender.perform(step)
 
     def events(
         self, job_id: str, *, last_event_id: str | None = None, observe: bool = False
@@ -234,7 +304,7 @@ class AsyncClient:
 
     async def append(self, session_id: str, message_id: str, payload: object, **name: Unpack[SessionName]) -> Appended:
         """See Client.append."""
-        return decode_appended(await self._http.send(self._api.append(session_id, message_id, payload, name)))
+        return decode_appended(await self._sender.send(self._api.append(session_id, message_id, payload, name)))
 
     async def aclose(self) -> None:
         """Close the connections."""

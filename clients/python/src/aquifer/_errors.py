@@ -22,6 +22,18 @@ class APIError(Exception):
         return f"status {self.status}: {self.message}"
 
 
+class MapError(Exception):
+    """A job of a map is invalid, has the key of another request, or is unknown to the node. position counts from 0."""
+
+    def __init__(self, position: int, message: str) -> None:
+        super().__init__(position, message)
+        self.position = position
+        self.message = message
+
+    def __str__(self) -> str:
+        return f"the job at position {self.position}: {self.message}"
+
+
 class SkippedNodesError(Exception):
     """A filter was applied to the jobs of only some nodes. nodes maps each other ID or "region NAME" to the reason."""
 

@@ -9,6 +9,7 @@ import httpx2
 
 from ._errors import APIError, SkippedNodesError, json_object, response_error
 from ._retry import Backoff, is_transient
+from ._steps import AsyncSender, Sender
 
 T = TypeVar("T")
 
@@ -46,7 +47,7 @@ class Pages(Generic[T]):
             raise SkippedNodesError(self._skipped)
 
 
-def paginate(http: httpx2.Client, pages: Pages[T]) -> Generator[T, None, None]:
+def paginate(http: Sender, pages: Pages[T]) -> Generator[T, None, None]:
     while pages.request:
         try:
             items = pages.read(http.send(pages.request))
@@ -57,7 +58,7 @@ def paginate(http: httpx2.Client, pages: Pages[T]) -> Generator[T, None, None]:
     pages.check_complete()
 
 
-async def apaginate(http: httpx2.AsyncClient, pages: Pages[T]) -> AsyncGenerator[T, None]:
+async def apaginate(http: AsyncSender, pages: Pages[T]) -> AsyncGenerator[T, None]:
     while pages.request:
         try:
             items = pages.read(await http.send(pages.request))

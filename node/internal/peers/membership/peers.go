@@ -21,6 +21,11 @@ func (c *Cluster) Get(ctx context.Context, id, path string, read func(status int
 	return c.forwarder.Get(ctx, id, path, read)
 }
 
+// PostAndRead is Get for a POST with a JSON body.
+func (c *Cluster) PostAndRead(ctx context.Context, id, path string, body []byte, read func(int, io.Reader) error) error {
+	return c.forwarder.PostAndRead(ctx, id, path, body, read)
+}
+
 // Post sends a signed JSON request to one member and returns the body of its 200 response.
 func (c *Cluster) Post(ctx context.Context, id, path string, body []byte) ([]byte, error) {
 	return c.forwarder.Post(ctx, id, path, body)

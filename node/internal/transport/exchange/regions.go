@@ -75,6 +75,12 @@ func (g Regions) Get(ctx context.Context, region, path string, read func(status 
 	return g.Do(ctx, region, Call{Method: http.MethodGet, Path: path}, func(resp *http.Response) error { return read(resp.StatusCode, resp.Body) })
 }
 
+// PostAndRead is Get for a POST with a JSON body.
+func (g Regions) PostAndRead(ctx context.Context, region, path string, body []byte, read func(int, io.Reader) error) error {
+	c := Call{Method: http.MethodPost, Path: path, Header: http.Header{"Content-Type": {"application/json"}}, Body: body}
+	return g.Do(ctx, region, c, func(resp *http.Response) error { return read(resp.StatusCode, resp.Body) })
+}
+
 // Call is a request to a region. Path may have a query string.
 type Call struct {
 	Method, Path string

@@ -1,0 +1,140 @@
+package api
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/aquifer-fleet/aquifer/internal/caller"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+const (
+	// defaultWaitMS is below the 30 s after which some gateways close a silent connection.
+	defaultWaitMS = 25_000
+	maxWaitMS     = 60_000
+	// searchGrace is how long a response that has finished jobs waits for the nodes that have not responded yet.
+	searchGrace = 500 * time.Millisecond
+	// minRoundTime keeps a peer that ends each wait at once from causing a busy loop.
+	minRoundTime = 100 * time.Millisecond
+)
+
+// waitRequest is the body of POST /jobs/wait.
+type waitRequest struct {
+	JobIDs    []string `json:"job_ids"`
+	TimeoutMS int64    `json:"timeout_ms"`
+}
+
+// waitResponse is its response. An ID that it does not name is unfinished, or did not fit.
+type waitResponse struct {
+	Jobs        []jsontext.Value  `json:"jobs"`
+	TooLarge    []string          `json:"too_large"`
+	NotFound    []string          `json:"not_found"`
+	Unavailable map[string]string `json:"unavailable"` // the reason for each ID
+}
+
+// wait serves POST /jobs/wait, which responds as soon as some of the given jobs have finished.
+func (h *handler) wait(w http.ResponseWriter, r *http.Request) int {
+	q := waitRequest{TimeoutMS: defaultWaitMS}
+	if err := h.readWait(w, r, &q, &q); err != nil {
+		return h.fail(w, r, err)
+	}
+	deadline := time.Now().Add(time.Duration(q.TimeoutMS) * time.Millisecond)
+	for {
+		began := time.Now()
+		round := h.newWaitRound(r, q.JobIDs, caller.User(r.Context()))
+		round.search(fanout.Fleet)
+		round.await(deadline)
+		page := round.take()
+		closed := chans.Poll(h.Hub.Closed())
+		if page.hasNews() || !closed && (len(page.Unavailable) > 0 || !time.Now().Before(deadline)) {
+			defer round.close()
+			return writeWaitPage(w, r, page.inOrder(q.JobIDs))
+		}
+		round.close()
+		if closed {
+			return h.fail(w, r, fault.New(fault.Draining, "the node is shutting down"))
+		}
+		if !ctxtime.Sleep(r.Context(), minRoundTime-time.Since(began)) {
+			return statusClientClosed
+		}
+	}
+}
+
+// readWait decodes a request's body into body, and checks the part q of it.
+func (h *handler) readWait(w http.ResponseWriter, r *http.Request, body any, q *waitRequest) error {
+	const maxBytes = 64 << 10 // which limits the memory of the decoded IDs
+	text := h.buffer()
+	defer h.release(text)
+	if err := h.readBody(w, r, text); err != nil {
+		return err
+	}
+	if n := len(*text); n > maxBytes {
+		return fault.New(fault.Invalid, "job_ids must have 1 to %d IDs, got %d bytes", job.MaxBatchJobs, n)
+	}
+	if err := json.Unmarshal(*text, body, json.RejectUnknownMembers(true)); err != nil {
+		const form = "the body must be a JSON object with job_ids, an array of strings, and timeout_ms, an integer"
+		return fault.New(fault.Invalid, "%s: %s", form, jsonProblem(err))
+	}
+	switch n := len(q.JobIDs); {
+	case n == 0 || n > job.MaxBatchJobs:
+		return fault.New(fault.Invalid, "job_ids must have 1 to %d IDs, got %d", job.MaxBatchJobs, n)
+	case q.TimeoutMS < 0 || q.TimeoutMS > maxWaitMS:
+		return fault.New(fault.Invalid, "timeout_ms must be 0 to %d, got %d", maxWaitMS, q.TimeoutMS)
+	}
+	return nil
+}
+
+// jsonProblem describes an error of json.Unmarshal without the names of Go types.
+func jsonProblem(err error) string {
+	e, ok := errors.AsType[*json.SemanticError](err)
+	switch {
+	case !ok:
+		return strings.TrimPrefix(err.Error(), "jsontext: ")
+	case errors.Is(err, json.ErrUnknownName):
+		return fmt.Sprintf("it has the unknown field %.64q", e.JSONPointer.LastToken())
+	case len(e.JSONValue) > 0:
+		return fmt.Sprintf("got %.64s at %.64q", e.JSONValue, e.JSONPointer)
+	}
+	return fmt.Sprintf("got another type at %.64q", e.JSONPointer)
+}
+
+// writeWaitPage sends a page as one line, and flushes it.
+func writeWaitPage(w http.ResponseWriter, r *http.Request, page any) int {
+	w.Header().Set("Content-Type", "application/json")
+	line, err := json.Marshal(page, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	out := newWriter(w, r)
+	if err != nil || out.Send(append(line, '\n')) != nil {
+		out.Abort()
+	}
+	return http.StatusOK
+}
+
+// inOrder returns the page for a client, in the order of its request.
+func (p waitPage) inOrder(ids []string) waitResponse {
+	response := waitResponse{Unavailable: p.Unavailable}
+	for _, id := range ids {
+		switch outcome, ok := p.Outcomes[id]; {
+		case !ok:
+			continue
+		case outcome.Job != nil:
+			response.Jobs = append(response.Jobs, outcome.Job)
+		case outcome.TooLarge:
+			response.TooLarge = append(response.TooLarge, id)
+		default:
+			response.NotFound = append(response.NotFound, id)
+		}
+		delete(p.Outcomes, id) // the request may repeat it
+		delete(p.Unavailable, id)
+	}
+	return response
+}
