@@ -85,7 +85,7 @@ var endpoints = []struct {
 	}},
 	// A user token is confined to its user, which the test in user_token_test.go checks.
 	{clients, []string{
-		"POST /jobs", "POST /jobs/batch", "POST /proxy", "GET /jobs/{id}", "GET /jobs/{id}/response",
+		"POST /jobs", "POST /jobs/batch", "POST /jobs/wait", "POST /proxy", "GET /jobs/{id}", "GET /jobs/{id}/response",
 		"GET /jobs/{id}/stream", "POST /jobs/{id}/cancel", "POST /jobs/{id}/redrive", "DELETE /jobs/{id}",
 		"POST /jobs/{id}/webhook/cancel", "POST /jobs/{id}/webhook/redrive", "GET /results", "GET /results/call",
 		"GET /cluster/owner", "GET /websocket", "POST /websocket/messages", "/via/", "/v1/", "POST /mcp", "POST /{$}",
@@ -132,6 +132,7 @@ var endpoints = []struct {
 		"POST /internal/headers/jobs", "POST /internal/headers/jobs/ordered",
 		"POST /internal/headers/jobs/{id}/redrive", "POST /internal/headers/jobs/{id}/webhook/redrive",
 		"POST /internal/headers/proxy", "POST /internal/jobs/batch", "POST /internal/jobs/delayed", "POST /internal/jobs/delete",
+		"POST /internal/jobs/wait",
 		"POST /internal/regions/check", "POST /internal/regions/key", "POST /internal/regions/key-filter",
 		"POST /internal/regions/leases", "POST /internal/regions/totals",
 		"POST /internal/regions/nodes/{node}/{path...}", "POST /internal/regions/order",

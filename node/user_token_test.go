@@ -65,6 +65,7 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 		"POST /jobs":                {"POST /jobs", asBob, 403, otherUser},
 		"POST /proxy":               {"POST /proxy", asBob, 403, otherUser},
 		"POST /jobs/batch":          {"POST /jobs/batch", `{"jobs": [` + asBob + `]}`, 200, `"http_status":403`},
+		"POST /jobs/wait":           {"POST /jobs/wait", `{"job_ids": ["` + id + `"]}`, 200, `"not_found":["` + id},
 		"GET /jobs":                 {"GET /jobs?user_id=ada&user_id=bob", "", 403, otherUser},
 		"POST /webhooks/redrive":    {"POST /webhooks/redrive?webhook=failed&user_id=bob", "", 403, otherUser},
 		"POST /jobs/redrive":        {"POST /jobs/redrive?user_id=bob", "", 403, otherUser},

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"log"
 	"net/http"
 	"net/http/httptest"
@@ -99,7 +100,7 @@ func runJob(ctx context.Context, c *client.Client, api, key string) error {
 			return err
 		}
 	}
-	j, err := c.Get(ctx, receipt.JobID)
+	j, err := c.Wait(ctx, receipt.JobID)
 	if err != nil || j.Status != job.Completed || j.Result.ResponseStatus != http.StatusOK || j.Result.Body == "" {
 		return fmt.Errorf("the job is %+v, %v", j, err)
 	}
@@ -117,6 +118,11 @@ var (
 	_ func(*client.Client, context.Context, string) (client.Receipt, error)                    = (*client.Client).Redrive
 	_ func(*client.Client, context.Context, string) error                                      = (*client.Client).RedriveWebhook
 
+	_ func(*client.Client, context.Context, string) (client.Job, error)                                                  = (*client.Client).Get
+	_ func(*client.Client, context.Context, iter.Seq[client.Submission], client.MapOptions) iter.Seq2[client.Job, error] = (*client.Client).Map
+
+	_                   = client.MapOptions{Unordered: true, MaxUnfinished: 1, Progress: func(client.MapProgress) {}}
+	_                   = client.MapProgress{Submitted: 1, Finished: 1, Failed: 1, Retrying: &client.MapError{Position: 1}}
 	_                   = (*client.Client).Observe
 	_ string            = new(client.Client).Token
 	_ error             = &client.Error{}

@@ -35,7 +35,7 @@ type fileSubmitter struct {
 	file jobFile
 
 	overrides fileOverrides
-	results   *resultPrinter // has no jobs without --wait
+	results   *resultPrinter // nil without --wait
 
 	accepted, duplicates, rejected int
 	nextLine                       int // every earlier line has its final result
@@ -57,8 +57,10 @@ func (c *submitCommand) submitFile(p *process, node *client.Client) error {
 	defer in.Close()
 	f := &fileSubmitter{submitCommand: c, process: p, node: node, nextLine: max(c.FromLine, 1), reported: time.Now()}
 	f.overrides = overrides
-	f.results = newResultPrinter(node, p)
-	defer f.results.close()
+	if c.Wait {
+		f.results = newResultPrinter(node, p)
+		defer f.results.close()
+	}
 	if f.file, err = openJobFile(bufio.NewReader(in)); err != nil {
 		return fail(exitUsage, "--file %s: %w", c.File, err)
 	}
@@ -75,7 +77,7 @@ func (c *submitCommand) submitFile(p *process, node *client.Client) error {
 		return c.explain(err)
 	case f.rejected > 0:
 		return &exitError{code: exitUsage} // each rejection has been printed
-	case f.results.failed > 0:
+	case c.Wait && f.results.failed > 0:
 		return &exitError{code: exitJobFailed}
 	}
 	return nil
@@ -138,8 +140,8 @@ func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []file
 // submitAll submits a batch until each job is accepted or rejected for good.
 func (f *fileSubmitter) submitAll(batch []fileJob) error {
 	for len(batch) > 0 {
-		if err := f.results.err(); err != nil {
-			return f.explain(err)
+		if f.Wait && f.results.err() != nil {
+			return f.explain(f.results.err())
 		}
 		results, err := f.send(batch)
 		if fault.Is(err, fault.TooLarge) {

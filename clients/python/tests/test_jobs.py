@@ -64,7 +64,7 @@ def test_unknown_job_is_not_retried(client: aquifer.Client, proxy: Proxy) -> Non
         client.wait("no/such?job")
     with pytest.raises(aquifer.APIError, match="status 404"):
         list(client.events("0" * 32))
-    assert proxy.sent.count(b"GET /jobs/") == 2
+    assert proxy.sent.count(b" /jobs/") == 2
     with pytest.raises(ValueError, match="job_id"):
         client.get("")
 

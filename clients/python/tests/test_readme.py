@@ -17,7 +17,7 @@ def test_examples_run(
     monkeypatch.setenv("OPENAI_API_KEY", "test")
     monkeypatch.setenv("AQUIFER_WEBHOOK_SECRET", SECRET)
     events = [sse({"choices": [{"delta": {"content": "Hi!\n"}}]}), b"data: [DONE]\n\n"]
-    target.replies.append(Reply(events, headers={"Content-Type": "text/event-stream"}))
+    target.replies.extend([Reply(), Reply(), Reply(), Reply(events, headers={"Content-Type": "text/event-stream"})])
     names: dict[str, Any] = {}
     site = free_port()
     code = code.replace("wss://chat.example.com", f"ws://127.0.0.1:{site}").replace("chat.internal", chat.address)
@@ -30,6 +30,7 @@ def test_examples_run(
             client.submit(user_id=1, idempotent_key=1, method="GET", url=target.url, webhook_url=target.url + "/hook")
         hook = target.webhooks.get(timeout=PATIENCE)
     output = capsys.readouterr().out
-    assert output.startswith('Hi!\ncompleted {"ok": true}\n' + "cancelled\n" * 3 + "200 application/json\n")
+    completed = 'completed {"ok": true}\n'
+    assert output.startswith(completed * 3 + "Hi!\n" + completed + "cancelled\n" * 3 + "200 application/json\n")
     assert output.endswith("\ncompleted\nhello\nevent hello\nappend:export-7 True\n")
     assert [names["receive"](body, hook.headers) for body in (hook.body, b"{}")] == [204, 401]

@@ -2,6 +2,7 @@ import { abortReason, throwIfAborted } from "../../../websocket/js/react-native.
 import { AquiferError } from "./error.js";
 import { onAbort } from "./stream.js";
 
+export const DEFAULT_TIMEOUT_MS = 30_000;
 const MIN_DELAY_MS = 50;
 const MAX_DELAY_MS = 2000;
 // A request that lasted this long was waiting for the target, because Node.js stops connecting after 10 s.
@@ -16,7 +17,7 @@ export class Backoff {
   #lastStart = 0;
 
   constructor(timeoutMs: number | undefined, signal: AbortSignal | undefined) {
-    this.#timeoutMs = timeoutMs ?? 30_000;
+    this.#timeoutMs = timeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#signal = signal;
     if (!(this.#timeoutMs >= 0)) throw new RangeError(`reconnectTimeoutMs must be 0 or more, got ${timeoutMs}`);
   }
@@ -29,14 +30,20 @@ export class Backoff {
   /** Waits before the next request, or throws `error` if the time is up. */
   async wait(error: unknown): Promise<void> {
     throwIfAborted(this.#signal);
+    await sleep(this.delay(error), this.#signal);
+  }
+
+  /** Returns the time until the next request, or throws `error` if the time is up. */
+  delay(error: unknown): number {
     const now = performance.now();
     if (now - this.#lastStart >= HEALTHY_AFTER_MS) this.reset();
     if (this.#failures === 0) this.#deadline = now + this.#timeoutMs;
     if (now >= this.#deadline) throw error;
     const limit = Math.min(MIN_DELAY_MS * 2 ** this.#failures++, MAX_DELAY_MS);
     const retryAfter = error instanceof AquiferError ? (error.retryAfterSeconds ?? 0) * 1000 : 0;
-    await sleep(Math.min(retryAfter + limit * (1 - Math.random() / 2), this.#deadline - now), this.#signal);
-    this.#lastStart = performance.now();
+    const delay = Math.min(retryAfter + limit * (1 - Math.random() / 2), this.#deadline - now);
+    this.#lastStart = now + delay;
+    return delay;
   }
 }
 

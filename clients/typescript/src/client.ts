@@ -1,15 +1,21 @@
 import { Backoff } from "./backoff.js";
 import { AquiferError, checkStatus, SkippedNodesError } from "./error.js";
 import type { HeaderChanges, Job, JobEvent, JobFilter, Outcome, Receipt, Submission } from "./job.js";
+import { type MapOptions, Mapper } from "./map.js";
 import { OwnerCache } from "./owners.js";
 import { persist, resumable } from "./resume.js";
+import { Semaphore } from "./semaphore.js";
 import type { Appended, SessionName } from "./session-name.js";
 import { parseEvents } from "./sse.js";
 import { chunks, endsWithin, onAbort } from "./stream.js";
+import { Waits } from "./wait.js";
+import type { WaitApi } from "./wait-page.js";
 import { Watchdog } from "./watchdog.js";
 
 // How long to wait for the node to end a stream after its final event.
 const LINGER_MS = 1000;
+// How many short requests are open at a time. Streams and waits do not count.
+const MAX_SHORT = 128;
 
 export interface ClientOptions {
   /** The node's token. In Node.js, the default is the variable AQUIFER_TOKEN. */
@@ -57,6 +63,8 @@ export class Client {
   readonly #base: string;
   readonly #options: ClientOptions;
   readonly #owners = new OwnerCache();
+  readonly #short = new Semaphore(MAX_SHORT);
+  readonly #waits: Waits;
 
   /** @param url The node, such as http://localhost:8080. */
   constructor(url: string | URL, options: ClientOptions = {}) {
@@ -66,6 +74,7 @@ export class Client {
     this.#base = new URL(url).href.replace(/\/$/, "");
     const { process } = globalThis as { process?: { env?: Record<string, string | undefined> } };
     this.#options = { ...options, token: options.token ?? process?.env?.AQUIFER_TOKEN?.trim() };
+    this.#waits = new Waits(this.#waitApi(undefined), options.reconnectTimeoutMs);
   }
 
   /** Submits a job. The node has stored it when the result resolves. */
@@ -80,7 +89,26 @@ export class Client {
    * After a 429 or a 5xx, the later jobs with that job's `order_key` get 503. Resend them before the next batch.
    */
   async batch(jobs: readonly Submission[], options: CallOptions = {}): Promise<(Receipt | AquiferError)[]> {
-    const response = await this.#send("POST", "/jobs/batch", options, { jobs });
+    return this.#batch({ jobs }, options);
+  }
+
+  /**
+   * Runs jobs, and yields them once they have finished: in their order, or else as soon as possible.
+   *
+   * It reads `jobs` lazily, waits out a 429 and a restart, and yields a failed job like any other. For an invalid job it throws
+   * a MapError, after the results before it. Leaving the loop cancels nothing, and a second run with the same idempotency keys
+   * repeats no call.
+   */
+  map(
+    jobs: Iterable<Submission> | AsyncIterable<Submission>,
+    options: MapOptions & CallOptions = {},
+  ): AsyncGenerator<Job, void> {
+    const api = { ...this.#waitApi(options.headers), batch: (body: string) => this.#batch(body, options) };
+    return new Mapper(api, options, this.#options.reconnectTimeoutMs).run(jobs);
+  }
+
+  async #batch(body: object | string, options: CallOptions): Promise<(Receipt | AquiferError)[]> {
+    const response = await this.#send("POST", "/jobs/batch", options, body);
     const { results }: { results: BatchResult[] } = await response.json();
     return results.map((r) =>
       r.http_status < 300
@@ -140,9 +168,29 @@ export class Client {
   /**
    * Waits until a job has finished. A failed job is an outcome, not an exception.
    *
-   * Like `events`, it can replace the job's webhook, unless `observe` is set.
+   * Like `events`, it can replace the job's webhook, unless `observe` is set. Calls with `observe` and without `headers` share
+   * their requests, while each of the others holds a connection.
    */
   async wait(id: string, options: WatchOptions = {}): Promise<Outcome> {
+    if (!options.observe || options.headers) return this.#streamedOutcome(id, options);
+    jobPath(id); // throws for a bad ID
+    const { job_id, status, result } = await this.#waits.wait(id, options.signal);
+    if (status !== "completed" || !result) {
+      return this.#short.run(() => this.#streamedOutcome(id, options), options.signal); // a job lacks some of its fields
+    }
+    const { response_status, headers: response_headers, body, body_encoding, body_truncated } = result;
+    const optional = Object.entries({ response_headers, body_encoding, body_truncated }).filter(([, value]) => value);
+    return { job_id, response_status, body, ...Object.fromEntries(optional), status };
+  }
+
+  #waitApi(headers: CallOptions["headers"]): WaitApi {
+    return {
+      wait: (body, signal) => this.#open("POST", "/jobs/wait", { headers, signal }, body),
+      get: (id, signal) => this.get(id, { headers, signal }),
+    };
+  }
+
+  async #streamedOutcome(id: string, options: WatchOptions): Promise<Outcome> {
     for await (const { event, data } of this.events(id, options)) {
       if (event === "completed") return { ...data, status: event };
       if (event === "failed") return { ...data, status: event };
@@ -164,7 +212,7 @@ export class Client {
       const unlisten = onAbort(options.signal, () => connection.abort(options.signal?.reason));
       try {
         const headers = { ...options.headers, ...(last && { "Last-Event-ID": last }) };
-        const response = await this.#send("GET", path, { headers, signal: connection.signal });
+        const response = await this.#open("GET", path, { headers, signal: connection.signal });
         if (response.status === 204) return; // the caller already has the final event
         const events = parseEvents(chunks(response), last);
         for await (const { id, event, data } of events) {
@@ -196,7 +244,7 @@ export class Client {
     const { reconnectTimeoutMs } = this.#options;
     const connections = new Watchdog();
     const backoff = new Backoff(reconnectTimeoutMs, signal);
-    const reopen = (query: string, signal: AbortSignal) => this.#send("GET", path + query, { headers, signal });
+    const reopen = (query: string, signal: AbortSignal) => this.#open("GET", path + query, { headers, signal });
     const unlisten = onAbort(signal, () => connections.abort(signal?.reason));
     const open = () => connections.send((signal) => reopen("", signal));
     const first = await persist(open, backoff).finally(unlisten);
@@ -235,12 +283,18 @@ export class Client {
     if (skipped.size > 0) throw new SkippedNodesError(skipped);
   }
 
-  async #send(method: string, path: string, options: CallOptions, json?: object): Promise<Response> {
+  /** Sends a short request, once a connection is free. */
+  #send(method: string, path: string, options: CallOptions, json?: object | string): Promise<Response> {
+    const body = typeof json === "object" ? JSON.stringify(json) : json; // the caller may change it meanwhile
+    return this.#short.run(() => this.#open(method, path, options, body), options.signal);
+  }
+
+  async #open(method: string, path: string, options: CallOptions, json?: object | string): Promise<Response> {
     const { token, fetch: send = fetch } = this.#options;
     const headers = new Headers(options.headers);
     if (token) headers.set("X-Aqueduct-Token", token);
     if (json) headers.set("Content-Type", "application/json");
-    const body = json ? JSON.stringify(json) : null;
+    const body = typeof json === "object" ? JSON.stringify(json) : (json ?? null);
     return checkStatus(await send(this.#base + path, { method, headers, body, signal: options.signal ?? null }));
   }
 }

@@ -17,6 +17,18 @@ export class AquiferError extends Error {
   }
 }
 
+/** A job of a map is invalid, has the idempotency key of another request, or is unknown to the node. */
+export class MapError extends Error {
+  override name = "MapError";
+  /** The job's position in the input, from 0. */
+  readonly position: number;
+
+  constructor(position: number, cause: unknown) {
+    super(`the job at position ${position}: ${cause instanceof Error ? cause.message : cause}`, { cause });
+    this.position = position;
+  }
+}
+
 /** A filter was applied to the jobs of only some nodes of its scope. */
 export class SkippedNodesError extends Error {
   override name = "SkippedNodesError";

@@ -20,8 +20,9 @@ export {
 export { ReplayEventSource } from "../../../websocket/js/event-source.mjs";
 export { type ReplayInit, replayFetch, resumeAnswer } from "../../../websocket/js/replay-fetch.mjs";
 export { type CallOptions, Client, type ClientOptions, type WatchOptions } from "./client.js";
-export { AquiferError, SkippedNodesError } from "./error.js";
+export { AquiferError, MapError, SkippedNodesError } from "./error.js";
 export type * from "./job.js";
+export type { MapOptions, MapProgress } from "./map.js";
 export { type ResumingFetchOptions, resumingFetch } from "./resuming-fetch.js";
 export type * from "./session-name.js";
 export { verifyWebhook, WebhookVerificationError } from "./webhook.js";

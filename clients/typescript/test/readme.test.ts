@@ -50,6 +50,13 @@ test("Read a response as it arrives", async (t) => {
   assert.equal(output().join(""), "report");
 });
 
+test("Run many calls", async (t) => {
+  const target = endpoint();
+  for (const _ of [1, 2, 3]) target.next().then(({ request, response }) => response.end(request.url?.at(-1)));
+  const { output } = await run(t, "Run many calls", { "https://api.example.com": target.url });
+  assert.deepEqual(output(), ["completed 1", "completed 2", "completed 3"]);
+});
+
 test("Jobs", async (t) => {
   const target = endpoint();
   target.next().then(({ response }) => response.end("charged"));

@@ -184,13 +184,13 @@ class Map:
         if not errors:
             return
         full = [error for error in errors if isinstance(error, APIError) and error.status == 429]
-        self._rejection = error = min(full, key=lambda error: error.retry_after or 0) if full else errors[0]
+        self._rejection = error = full[0] if full else errors[0]
         if not is_transient(error):
             raise error
         if full:
             self._submitting = Backoff(_RESTART_FACTOR * self._api.patience)
         asked = error.retry_after if isinstance(error, APIError) else None
-        self._send_at = time.monotonic() + max(self._submitting.delay(error), asked or 0)
+        self._send_at = time.monotonic() + max(1.0 if full else self._submitting.delay(error), asked or 0)
 
     def _collect(self) -> Steps[list[tuple[int, Job]]]:
         """Return the jobs that finish next, with their positions."""

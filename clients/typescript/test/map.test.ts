@@ -1,0 +1,128 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { AquiferError, Client, type Job, MapError, type MapProgress, type Submission } from "aquifer-client";
+import { type Endpoint, start, startLink, TOKEN } from "./harness.js";
+
+const { node, endpoint } = await start();
+const client = new Client(node, { token: TOKEN });
+
+function rows(target: Endpoint, n: number): Submission[] {
+  return Array.from({ length: n }, (_, i) => target.job({ idempotent_key: String(i), body: String(i) }));
+}
+
+/** Responds to each call with its body and some padding, once `before` has resolved for it. */
+async function echo(target: Endpoint, padding = "", before = async (_: string) => {}): Promise<void> {
+  for (;;) {
+    const { body, response } = await target.next();
+    before(body).then(() => response.writeHead(body === "1" ? 400 : 200).end(body + padding));
+  }
+}
+
+async function collect(jobs: AsyncIterable<Job>, into: Job[] = []): Promise<Job[]> {
+  for await (const job of jobs) into.push(job);
+  return into;
+}
+
+const keys = (jobs: Job[]) => jobs.map((job) => Number(job.idempotent_key));
+
+test("a slow first job stalls no others, and a second run repeats no call", async () => {
+  const target = endpoint();
+  const padding = "x".repeat(500_000); // 30 of these exceed the memory for early results
+  let release = () => {};
+  const others = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  echo(target, padding, async (body) => (body === "0" ? others : undefined));
+  const reports: MapProgress[] = [];
+  const onProgress = (progress: MapProgress) => {
+    reports.push(progress);
+    if (progress.finished === 30) release();
+  };
+  const jobs = await collect(client.map(rows(target, 31), { maxUnfinished: 5, onProgress }));
+  assert.ok(jobs.length === 31 && jobs.every((job, i) => job.result?.body === i + padding));
+  assert.deepEqual(reports.at(-1), { submitted: 31, finished: 31, failed: 1, retrying: undefined });
+  assert.equal(Math.max(...reports.map((p) => p.submitted - p.finished)), 5);
+  assert.deepEqual(keys(await collect(client.map(rows(target, 31)))), keys(jobs));
+  assert.equal(target.count, 31);
+});
+
+test("an unordered map reads lazily, and closes its input when the loop is left", async () => {
+  const target = endpoint();
+  echo(target);
+  let read = 0;
+  let closed = false;
+  async function* input() {
+    try {
+      for (;;) yield target.job({ idempotent_key: String(read), delay_ms: read++ ? 0 : 3_600_000 });
+    } finally {
+      closed = true;
+    }
+  }
+  for await (const job of client.map(input(), { ordered: false, maxUnfinished: 3 })) {
+    assert.notEqual(job.idempotent_key, "0");
+    break;
+  }
+  assert.deepEqual([read, closed], [3, true]);
+});
+
+test("an error names its position, after the earlier results", async () => {
+  const target = endpoint();
+  echo(target);
+  const changes = { method: { method: "" }, "1048576": { body: "x".repeat(2 << 20) }, payload_mismatch: {} };
+  for (const [message, change] of Object.entries(changes)) {
+    if (message === "payload_mismatch") await client.submit(target.job({ idempotent_key: "2" }));
+    const jobs: Job[] = [];
+    const input = rows(target, 4).map((job, i) => (i === 2 ? { ...job, ...change } : job));
+    const expected = (e: unknown) => e instanceof MapError && e.position === 2 && e.message.includes(message);
+    await assert.rejects(collect(client.map(input), jobs), expected);
+    assert.deepEqual(keys(jobs), [0, 1]);
+  }
+});
+
+test("a map waits out a 429 and an outage, and reads large results", async (t) => {
+  const small = await start({ AQUIFER_MAX_PENDING_PER_UPSTREAM: "6", AQUIFER_RETRY_AFTER_SECONDS: "1" });
+  const target = small.endpoint();
+  const link = await startLink(t, small.node);
+  const seen = new Set<unknown>();
+  let release = () => {};
+  const recovered = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  echo(target, "x".repeat(1 << 20), () => recovered);
+  const onProgress = ({ retrying }: MapProgress) => {
+    if (retrying) seen.add(retrying instanceof AquiferError ? retrying.status : "down");
+    link.down = seen.size === 1;
+    if (link.down) link.cut();
+    if (seen.size === 2) release();
+  };
+  const jobs = await collect(new Client(link.url, { token: TOKEN }).map(rows(target, 9), { onProgress }));
+  assert.deepEqual([jobs.map((job) => job.result?.body.length), target.count], [Array(9).fill((1 << 20) + 1), 9]);
+  assert.deepEqual([...seen], [429, "down"]);
+});
+
+test("waits that observe share their requests, and give what a stream gives", async (t) => {
+  const target = endpoint();
+  const link = await startLink(t, node);
+  const shared = new Client(link.url, { token: TOKEN });
+  const ids = (await Promise.all(rows(target, 50).map((job) => client.submit(job)))).map((r) => r.job_id);
+  const leaving = new AbortController();
+  const left = shared.wait(ids[0] ?? "", { observe: true, signal: leaving.signal });
+  leaving.abort(new Error("left"));
+  await assert.rejects(left, /left/);
+  echo(target);
+  const streamed = await Promise.all(ids.map((id) => client.wait(id)));
+  assert.deepEqual(await Promise.all(ids.map((id) => shared.wait(id, { observe: true }))), streamed);
+  assert.deepEqual(link.requests, ["POST /jobs/wait", `GET /jobs/${ids[1]}/stream?observe=true`]);
+  await assert.rejects(shared.wait("unknown", { observe: true }), { status: 404 });
+});
+
+test("short requests queue for a limited number of connections", async () => {
+  let [open, most] = [0, 0];
+  const counting: typeof fetch = async (...request) => {
+    most = Math.max(most, ++open);
+    return fetch(...request).finally(() => open--);
+  };
+  const limited = new Client(node, { token: TOKEN, fetch: counting });
+  await Promise.all(rows(endpoint(), 300).map((job) => limited.submit({ ...job, delay_ms: 3_600_000 })));
+  assert.equal(most, 128);
+});
