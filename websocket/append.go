@@ -129,7 +129,7 @@ func (s *Server) append(ctx context.Context, c Change) (Applied, error) {
 		RecordedAt: time.Now().UnixMilli(),
 	}
 	b := transcript.Batch{Entries: []transcript.Entry{event}, Unique: true, KeepUntil: c.KeepUntil}
-	receipt, err := s.cfg.Store.Append(ctx, c.Session, b)
+	receipt, err := s.shared.Append(ctx, c.Session, b)
 	if err != nil {
 		return Applied{}, err
 	}

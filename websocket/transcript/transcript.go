@@ -172,6 +172,8 @@ type Batch struct {
 	// Writer is unique to one socket. A writer has at most one Append in flight. It may be empty for a batch that
 	// can be applied twice.
 	Writer string
+	// Informed names a watcher to which the caller passes the Receipt, or else a wake. It may be empty.
+	Informed string
 	// Seen is the newest position that the writer knows. A store that has lost it starts a higher epoch, so that it does not
 	// give a known number to another message.
 	Seen    protocol.Cursor
@@ -192,6 +194,9 @@ type Batch struct {
 
 // Swap replaces a transcript's Connections. If their value is not Old, nothing of the batch is applied.
 type Swap struct{ Old, New string }
+
+// Wakes reports whether a watcher depends on the store to learn of b.
+func (b *Batch) Wakes(watcher string) bool { return watcher != b.Writer && watcher != b.Informed }
 
 // Signals reports whether other writers must learn of b: it has a backend entry, queues a command or changes the Connections.
 func (b *Batch) Signals() bool {

@@ -62,6 +62,9 @@ func (c *client) NoticesFull() bool {
 // UpToDate reports whether the client is connected and needs nothing more from the store.
 func (c *client) UpToDate() bool { return !c.left && c.merge.Complete() }
 
+// Started reports whether Start has been called.
+func (c *client) Started() bool { return c.merge != nil }
+
 // Wake delivers what another writer has appended. It may be called before Start.
 func (c *client) Wake() {
 	if c.merge == nil {

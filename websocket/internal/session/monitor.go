@@ -1,6 +1,7 @@
 package session
 
 import (
+	"runtime"
 	"sync"
 	"time"
 
@@ -52,6 +53,7 @@ func (m *monitor) StartWorker(running *bool, step func() bool) {
 	}
 	*running = true
 	m.Spawn(func() {
+		growStack(false)
 		m.Lock()
 		defer m.Unlock()
 		for more := true; more; {
@@ -61,6 +63,17 @@ func (m *monitor) StartWorker(running *bool, step func() bool) {
 		}
 		*running = false
 	})
+}
+
+// growStack gives a new goroutine the stack that a worker needs. Each message starts workers, and growing a stack
+// that already has many frames took a tenth of their time. The caller passes false, so that the frame stays unused.
+//
+//go:noinline
+func growStack(use bool) {
+	if use {
+		var frame [10 << 10]byte
+		runtime.KeepAlive(&frame)
+	}
 }
 
 // Unlocked runs f, which does I/O, with the monitor released.

@@ -90,6 +90,7 @@ func New(shared *Shared, id string, target Target) *Session {
 	s.life.Init(&s.mon, s.shutDown, s.holder.Review)
 	s.recorder.Open()
 	s.unwatch = shared.Store.Watch(id, s.writer, s.wake)
+	shared.latest.Store(id, s)
 	return s
 }
 
@@ -108,6 +109,7 @@ func (s *Session) connectParts(target Target) {
 
 // Discard releases a session that was not started.
 func (s *Session) Discard() {
+	s.latest.CompareAndDelete(s.id, s)
 	s.unwatch()
 	s.dropAdopted()
 	s.cancelOpening()
@@ -160,6 +162,10 @@ func (s *Session) wake() {
 	s.mon.Lock()
 	defer s.mon.Unlock()
 	s.client.Wake()
+	s.syncIfWriting()
+}
+
+func (s *Session) syncIfWriting() {
 	if s.tracker.IsOpen() || s.holder.Active() || s.raw && s.recorder.HasQueued() {
 		s.recorder.Sync()
 	}

@@ -58,6 +58,7 @@ type Shared struct {
 	held       atomic.Int64
 	holdShares fairshare.Counter
 	writers    sync.Map // the set of writers that can record
+	latest     sync.Map // session ID to its newest *Session
 	holders    sync.Map // session ID to *holder
 }
 

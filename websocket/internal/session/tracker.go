@@ -34,6 +34,9 @@ func (t *tracker) Start(stored string) {
 // Current returns the last known state. The caller must not change its map.
 func (t *tracker) Current() connections { return t.current }
 
+// Has reports whether a state from the store is the last known one.
+func (t *tracker) Has(stored string) bool { return stored == t.stored }
+
 // Differs reports whether a state that was read from the store is not the last known one.
 func (t *tracker) Differs(stored string) bool { return stored != t.stored && !t.storeIgnoresSwap }
 

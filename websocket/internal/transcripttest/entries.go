@@ -107,6 +107,7 @@ func watching(s *session) {
 		if _, err := s.store.Append(s.ctx, s.id, transcript.Batch{Writer: "follower", Entries: []transcript.Entry{ack("own")}}); err != nil {
 			s.Fatal(err)
 		}
+		s.apply(transcript.Batch{Informed: "follower", Entries: []transcript.Entry{event("informed", "")}})
 		r := s.append(event("e", ""))
 		for seen := false; !seen; seen = len(s.read(r.At(r.Newest-1), 1).Entries) == 1 {
 			select {

@@ -114,8 +114,10 @@ func (t *txn) trim(s sessionKey, h *head, first uint64) error {
 	}
 	from := h.Oldest
 	h.Oldest, t.deleted = h.Newest+1-keep, true
+	t.db.cache.resetIDs(s)
 	err := t.commands(s, func(id []byte, c command) error {
 		if c.Seq >= h.Oldest || h.isQueued(c.Seq) || h.Newest-c.Seq < uint64(min(t.retention.MaxEntries, knownIDs)) {
+			t.db.cache.set(s.command(string(id)), &c)
 			return nil
 		}
 		if !c.Settled {

@@ -3,6 +3,7 @@ package pebblelog
 import (
 	"context"
 	"errors"
+	"runtime"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -67,6 +68,9 @@ func (c *committer) serve(first *operation) {
 			} else if err := op.apply(t); err != nil {
 				return err
 			}
+			if len(c.ops) == 0 {
+				runtime.Gosched() // sessions that are about to append can share this sync
+			}
 			if len(c.ops) == 0 || len(ops) == maxOperations || t.batch.Len()+t.scanned > maxBatchBytes {
 				return nil
 			}
@@ -88,6 +92,9 @@ func (c *committer) commit(f func(*txn) error) error {
 	if err == nil && !t.batch.Empty() {
 		err = t.batch.Commit(pebble.Sync)
 		c.sampleSoon()
+	}
+	if err != nil || c.db.cache.added > maxCached { // after an error it has changes that the database lacks
+		c.db.cache = cache{}
 	}
 	err = errors.Join(err, t.batch.Close())
 	if failure := c.db.fs.Failure(); failure != nil {

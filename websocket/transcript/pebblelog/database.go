@@ -31,6 +31,7 @@ type database struct {
 	purged chan struct{} // capacity 1; signals that a purge has ended
 	// history is a random number, which differs each time that a database is opened.
 	history uint64
+	cache   cache
 
 	// lifetime ends when Close starts. Close then waits for the purges, and for the copies, which hold open for reading.
 	lifetime context.Context

@@ -49,6 +49,7 @@ func (t *txn) accept(part transcriptmove.Part, room, inUse bool) (stored bool, _
 	if hasRecords := old.Expires != 0 || old.Move.Arriving; hasRecords && !continues {
 		err = t.remove(s)
 	}
+	delete(t.db.cache.sessions, s)
 	for _, record := range part.Records {
 		err = errors.Join(err, t.batch.Set(slices.Concat([]byte{prefixTranscript}, s[:], record[0]), record[1], nil))
 	}

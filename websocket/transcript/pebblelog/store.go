@@ -140,7 +140,7 @@ func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) 
 			err = t.saveID(key, session)
 		}
 		if b.Signals() || len(r.Claimed) > 0 {
-			s.notify(transcript.Key(key), b.Writer) // A watcher's Read queues behind this batch, so it is safe to wake it before the commit.
+			s.notify(transcript.Key(key), &b) // A watcher's Read queues behind this batch, so it is safe to wake it before the commit.
 		}
 		return r, err
 	})
@@ -179,11 +179,11 @@ func (s *Store) Watch(session, writer string, wake func()) (stop func()) {
 	}
 }
 
-func (s *Store) notify(key transcript.Key, writer string) {
+func (s *Store) notify(key transcript.Key, b *transcript.Batch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, w := range s.watchers[key] {
-		if w.writer != writer {
+		if b.Wakes(w.writer) {
 			w.wake()
 		}
 	}

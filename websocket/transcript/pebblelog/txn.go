@@ -30,6 +30,9 @@ type txn struct {
 
 // get decodes the value of key into v, and leaves v alone if there is none.
 func (t *txn) get(key []byte, v any) error {
+	if t.db.cache.get(key, v) {
+		return nil
+	}
 	value, closer, err := t.batch.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil
@@ -45,6 +48,7 @@ func (t *txn) set(key []byte, v any) error {
 	if err := cbor.MarshalToBuffer(v, &t.encoded); err != nil {
 		return err
 	}
+	t.db.cache.set(key, v)
 	return t.batch.Set(key, t.encoded.Bytes(), nil)
 }
 
@@ -117,6 +121,7 @@ func (t *txn) current(s sessionKey, seen protocol.Cursor, markLoss bool) (head, 
 		err = errors.Join(err, t.set(s.entry(1), (*entry)(&marker)))
 	}
 	err = errors.Join(err, t.set(s.prefix(kindHead), &h))
+	t.db.cache.resetIDs(s)
 	return h, err
 }
 
@@ -130,6 +135,7 @@ func (t *txn) expireAt(s sessionKey, at uint64) error {
 
 func (t *txn) remove(s sessionKey) error {
 	t.deleted = true
+	delete(t.db.cache.sessions, s)
 	return t.batch.DeleteRange(s.prefix(0), s.prefix(0xff), nil)
 }
 

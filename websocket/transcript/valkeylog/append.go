@@ -23,6 +23,7 @@ type writer struct {
 	keys             []string // those of common.lua, and the receipt
 	shard            *shard
 	permit           permit
+	halfFree         bool // according to the last reply
 }
 
 func (s *Store) writerOf(id writerID) *writer {
@@ -35,12 +36,22 @@ func (s *Store) writerOf(id writerID) *writer {
 	return &writer{session: id.session, channel: channel, cipher: c, keys: append(keys, keys[1]+":"+id.name), shard: s.shardOf(channel)}
 }
 
+// room is what a recent append has found while half of Valkey's memory was free. A writer has that in its receipt.
+type room struct {
+	until    time.Time
+	maxBytes int64
+}
+
+// recheckTime equals recheck_ms in append.lua.
+const recheckTime = 100 * time.Millisecond
+
 // pending is a batch with what all its attempts have in common.
 type pending struct {
 	transcript.Batch
 	number      string
 	keepReceipt time.Duration
 	payloads    []string // as they are stored
+	room        *room    // spares append.lua its check of the memory; may be nil
 }
 
 func (s *Store) prepare(ctx context.Context, w *writer, b transcript.Batch) (a pending, err error) {
@@ -77,10 +88,19 @@ func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) 
 			return next.receipt, nil
 		}
 	}
-	if c, err = s.appendCall(w, &a, time.Now()); err != nil {
+	now := time.Now()
+	sharesRoom := b.Writer == "" && !b.Claim && !s.cfg.Link.Sharded()
+	if known := s.room.Load(); sharesRoom && known != nil && now.Before(known.until) {
+		a.room = known
+	}
+	if c, err = s.appendCall(w, &a, now); err != nil {
 		return transcript.Receipt{}, err
 	}
-	return s.send(ctx, w, c, len(b.Entries), next.receipt)
+	r, err := s.send(ctx, w, c, len(b.Entries), next.receipt)
+	if sharesRoom && a.room == nil && err == nil && !r.Conflict && w.halfFree {
+		s.room.Store(&room{until: now.Add(recheckTime), maxBytes: r.MaxBytes})
+	}
+	return r, err
 }
 
 // send runs append.lua and takes its permit. It returns ifRoutine if routine.lua has recorded the batch and only its reply was lost.
@@ -103,7 +123,8 @@ func (s *Store) send(ctx context.Context, w *writer, c call, entries int, ifRout
 		return s.send(ctx, w, c, entries, ifRoutine)
 	}
 	r, short, err := decodeReceipt(reply, entries, w.cipher)
-	if short {
+	if w.halfFree = !short; short {
+		s.room.Store(nil)
 		s.requestReclaim()
 	}
 	if err == nil {
@@ -115,6 +136,9 @@ func (s *Store) send(ctx context.Context, w *writer, c call, entries int, ifRout
 func (s *Store) appendCall(w *writer, a *pending, at time.Time) (call, error) {
 	r, now := s.cfg.Retention, decimal(at.UnixMilli())
 	var flags []byte
+	if a.room != nil {
+		flags, r.MaxBytes = append(flags, 'h'), a.room.maxBytes
+	}
 	for i, set := range [...]bool{a.Claim, a.Unique, a.MarkLoss, a.Swap != nil, a.Signals(), a.Writer != ""} {
 		if set {
 			flags = append(flags, "cumwsr"[i])

@@ -11,7 +11,7 @@ local seen_epoch, seen_seq, flags, channel, key_ids = tonumber(ARGV[7]), tonumbe
 local swap_salt, swap_old, swap_new, sent_at = ARGV[12], ARGV[13], ARGV[14], tonumber(ARGV[15])
 local session, keep_ms = ARGV[17], tonumber(ARGV[18])
 local first_reported, first_entry = 19, 19 + tonumber(ARGV[16])
--- The flags: c claim, u unique, m mark a loss, w swap, s signal, r leave a receipt.
+-- The flags: c claim, u unique, m mark a loss, w swap, s signal, r leave a receipt, h half of maxmemory has just been free.
 local function flag(letter)
   return string.find(flags, letter, 1, true) ~= nil
 end
@@ -22,7 +22,7 @@ local pin_ms = 30000
 local recheck_ms, small_batch = 100, 1024
 
 local previous = redis.call('GET', KEYS[6])
-local max, half_free_at = 0, 0
+local max, half_free_at = 0, flag('h') and now or 0
 if tonumber(previous) then
   if tonumber(previous) >= number then
     return {}

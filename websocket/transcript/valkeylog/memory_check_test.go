@@ -4,6 +4,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
 // limitAt appends an event with the clock at now, in milliseconds, and returns the size limit that the script applied.
@@ -41,5 +43,22 @@ func TestOnlySmallBatchesSkipTheMemoryCheckAndOnlyBriefly(t *testing.T) {
 		if got := limitAt(t, s, tt.name, start+tt.after, tt.text); got != want || first == 0 {
 			t.Errorf("%s: the limit is %d after %d, want %d", tt.name, got, first, want)
 		}
+	}
+}
+
+func TestAppendsWithoutAWriterShareAMemoryCheck(t *testing.T) {
+	server := startSmall(t)
+	s := startWith(t, server.URL(), lasting)
+	limit := func(text string) int64 {
+		return mustAppend(t, s, "s", transcript.Batch{Entries: []transcript.Entry{event("e", text)}}).MaxBytes
+	}
+	first := limit("")
+	s.room.Load().until = time.Now().Add(time.Hour) // however slow the machine is
+	server.Do("SETRANGE", "other", strconv.Itoa(maxMemory*5/8), "x")
+	if got := limit(""); got != first || s.room.Load() == nil {
+		t.Errorf("a small append has checked the memory, or its limit is %d after %d", got, first)
+	}
+	if limit(kilobytes(1)); s.room.Load() != nil {
+		t.Error("a large append has not found that half of the memory is in use")
 	}
 }

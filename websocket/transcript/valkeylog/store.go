@@ -88,9 +88,10 @@ type Store struct {
 	routine                                *valkey.Lua
 	writers                                sync.Map // writerID to *writer
 	shards                                 []*shard
-	appends                                atomic.Uint64 // numbers the appends
-	failedAt                               atomic.Int64  // the Unix nanosecond of the last failed attempt
-	short                                  chan struct{} // signals that Valkey is short of memory
+	appends                                atomic.Uint64        // numbers the appends
+	failedAt                               atomic.Int64         // the Unix nanosecond of the last failed attempt
+	room                                   atomic.Pointer[room] // for the appends without a writer
+	short                                  chan struct{}        // signals that Valkey is short of memory
 	warnings                               ratelog.Limiter
 }
 

@@ -106,7 +106,7 @@ func (sh *shard) expectEcho(channel string, b transcript.Batch) {
 		return
 	}
 	sh.each(channel, func(w *watcher) {
-		if w.writer == b.Writer {
+		if !b.Wakes(w.writer) {
 			w.echoes++
 		}
 	})
