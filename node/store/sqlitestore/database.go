@@ -29,6 +29,7 @@ type database struct {
 	logger     *slog.Logger
 
 	run          int64           // identifies this process in the attempts that it opens
+	pageSize     int64           // 0 until usedBytes has run
 	changed      bool            // the latest transaction changed a row
 	deleted      bool            // the latest transaction deleted a row
 	hasOrdered   bool            // the table ordered is known to exist
@@ -174,8 +175,11 @@ func (db *database) transact(f func() error) (bytes int64, err error) {
 func (db *database) usedBytes() (int64, error) {
 	pages, pagesErr := db.number(`PRAGMA page_count`)
 	free, freeErr := db.number(`PRAGMA freelist_count`)
-	size, sizeErr := db.number(`PRAGMA page_size`)
-	return (pages - free) * size, errors.Join(pagesErr, freeErr, sizeErr)
+	var sizeErr error
+	if db.pageSize == 0 { // SQLite compiles this pragma anew each time
+		db.pageSize, sizeErr = db.number(`PRAGMA page_size`)
+	}
+	return (pages - free) * db.pageSize, errors.Join(pagesErr, freeErr, sizeErr)
 }
 
 // resultCode returns SQLite's primary result code in err, or 0 if err is not from SQLite.

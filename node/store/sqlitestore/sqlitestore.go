@@ -57,6 +57,7 @@ type Store struct {
 	options Options
 	// lock is a one-slot semaphore that guards db. Close acquires it and never releases it.
 	lock    chan struct{}
+	joins   chan *pendingWrite // unbuffered; see commitInGroup
 	db      *database
 	wal     *walSyncer
 	ballast ballast
@@ -86,6 +87,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	o.CacheBytes = cmp.Or(o.CacheBytes, defaultCacheBytes)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	s := &Store{options: o, lock: make(chan struct{}, 1), closing: make(chan struct{}), purges: purge.NewSchedule()}
+	s.joins = make(chan *pendingWrite)
 	s.failed, s.fail = context.WithCancelCause(context.Background())
 	s.close = sync.OnceValue(s.shutdown)
 	if err := s.open(ctx); err != nil {

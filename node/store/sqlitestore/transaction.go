@@ -47,15 +47,13 @@ func read[T any](ctx context.Context, s *Store, f func(*database) (T, error)) (r
 	return f(s.db)
 }
 
-// write runs f in a transaction, which is rolled back if f returns an error. f may run twice. If durable is set, write returns
-// once the transaction and all earlier ones are synced to disk.
+// write runs f in a transaction, which is rolled back if f returns an error. f may run several times. If durable is set, write
+// returns once the transaction and all earlier ones are synced to disk.
 func write[T any](ctx context.Context, s *Store, durable bool, f func(*database) (T, error)) (T, error) {
-	result, err := read(ctx, s, func(db *database) (result T, err error) {
-		err = s.commit(func() (err error) {
-			result, err = f(db)
-			return err
-		})
-		return result, err
+	var result T
+	err := s.commitInGroup(ctx, func() (err error) {
+		result, err = f(s.db)
+		return err
 	})
 	if err == nil && durable {
 		err = s.Sync(ctx)
