@@ -127,6 +127,7 @@ var endpoints = []struct {
 		"POST /internal/cluster/known-hosts", "POST /internal/cluster/leases",
 		"POST /internal/cluster/object-owners", "POST /internal/cluster/pauses", "POST /internal/cluster/reach",
 		"POST /internal/cluster/rebalance", "POST /internal/cluster/replication", "POST /internal/cluster/traffic",
+		"POST /internal/reruns/{id}/redrive",
 		"POST /internal/cluster/usage", "POST /internal/cluster/user-loads", "POST /internal/cluster/users",
 		"POST /internal/regions/users",
 		"POST /internal/headers/jobs", "POST /internal/headers/jobs/ordered",

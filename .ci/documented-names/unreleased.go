@@ -26,6 +26,8 @@ var (
 	_ = []any{(*client.Client).Append, client.SessionName{ID: "", UserID: "", Route: "", Host: ""}.WebhookURL}
 	_ = wsclient.Config{From: wsclient.Config{}.After, Last: 1, Inbox: true}
 
+	_ = (*client.Client).RedriveAgain
+
 	_ func(*sqlitestore.Store) int64 = (*sqlitestore.Store).ReusableBytes
 
 	_ store.ResultKeeper  = newOptions(nil)

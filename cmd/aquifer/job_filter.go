@@ -6,6 +6,8 @@ import (
 	"io"
 	"iter"
 	"maps"
+	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -98,6 +100,9 @@ func printAll[T any](stderr io.Writer, noun, verb string, results iter.Seq2[T, e
 			<-time.After(retryWait(rejection))
 			continue
 		}
+		if responseLost(err) {
+			err = fmt.Errorf("%w\nThe outcome is unknown: the node may have %s more. Run the command again", err, verb)
+		}
 		if err == nil {
 			err = show(result)
 		}
@@ -114,6 +119,15 @@ func printAll[T any](stderr io.Writer, noun, verb string, results iter.Seq2[T, e
 	}
 	_, err := fmt.Fprintf(stderr, "%s %s\n", plural(count, noun), verb)
 	return err
+}
+
+// responseLost reports whether a request may have reached the node, but has got no response from it.
+func responseLost(err error) bool {
+	if network, ok := errors.AsType[*net.OpError](err); ok && network.Op == "dial" {
+		return false
+	}
+	_, lost := errors.AsType[*url.Error](err)
+	return lost || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // explainFilter is explain for a command with a filter.

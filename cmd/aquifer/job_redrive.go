@@ -18,6 +18,7 @@ type redriveCommand struct {
 	Filter        filterFlags `embed:"" group:"Finished jobs, instead of an id:" set:"statuses=completed or failed"`
 	Header        []string    `sep:"none" help:"Header to set in the new jobs, such as a new Authorization. May be repeated." placeholder:"'NAME: VALUE'"`
 	WebhookHeader []string    `sep:"none" help:"Header to set in their webhooks. May be repeated." placeholder:"'NAME: VALUE'"`
+	Again         bool        `help:"With an id: run the job even if it was redriven before."`
 	WebhookOnly   bool        `help:"Send the webhooks again, and run no job. A filter needs --webhook."`
 	JSON          bool        `name:"json" help:"Print each new job's receipt as a line of JSON."`
 	nodeFlags
@@ -26,6 +27,9 @@ type redriveCommand struct {
 func (c *redriveCommand) Run(p *process, node *client.Client) (err error) {
 	if filtered := c.All || c.Filter.narrows(); filtered == (c.ID != nil) {
 		return fail(exitUsage, "give either a job id or a filter, such as --target or --all\nSee aquifer job redrive --help.")
+	}
+	if c.Again && (c.ID == nil || c.WebhookOnly) {
+		return fail(exitUsage, "--again needs a job id, and cannot be combined with a filter or --webhook-only")
 	}
 	var changes client.HeaderChanges
 	if changes.Headers, err = parseHeaders(c.Header); err != nil {
@@ -40,9 +44,17 @@ func (c *redriveCommand) Run(p *process, node *client.Client) (err error) {
 	if c.ID == nil {
 		return c.redriveMatching(p, node, changes)
 	}
-	receipt, err := node.RedriveWith(context.Background(), string(*c.ID), changes)
+	redrive := node.RedriveWith
+	if c.Again {
+		redrive = node.RedriveAgain
+	}
+	receipt, err := redrive(context.Background(), string(*c.ID), changes)
 	if err != nil {
 		return c.explain(err)
+	}
+	if receipt.Duplicate {
+		_, _ = fmt.Fprintf(p.stderr, "the job was redriven before, and its rerun is %s; --again runs it once more\n",
+			receipt.Status)
 	}
 	return c.print(p, receipt)
 }
@@ -58,7 +70,11 @@ func (c *redriveCommand) redriveMatching(p *process, node *client.Client, change
 		_, _ = fmt.Fprintln(p.stderr, "note: this runs jobs again; --webhook-only sends only their webhooks")
 	}
 	receipts := node.RedriveMatching(context.Background(), q, changes)
-	return c.explainFilter(printAll(p.stderr, "job", "redriven", receipts, func(r client.Receipt) error { return c.print(p, r) }))
+	err = printAll(p.stderr, "job", "redriven", receipts, func(r client.Receipt) error { return c.print(p, r) })
+	if n := q.Totals.Kept; n > 0 {
+		_, _ = fmt.Fprintf(p.stderr, "%s left out: without stored credentials, or redriven meanwhile\n", plural(n, "job"))
+	}
+	return c.explainFilter(err)
 }
 
 func (c *redriveCommand) redeliver(p *process, node *client.Client, headers map[string]string) error {
@@ -109,8 +125,9 @@ func (*redriveCommand) examples() string {
   aquifer job redrive --response-status 401 --header 'Authorization: Bearer ...'
   aquifer job redrive --webhook-only --webhook rejected --receiver app.example.com
 
-The ids of the new jobs are written to standard output. A filter skips jobs that were redriven before,
-so the command can be run again. Without --status or --response-status, it selects only failed jobs.
+The ids of the new jobs are written to standard output. A job is redriven once, and a filter skips
+reruns that got a 2xx, so the command can be run again.
+Without --status or --response-status, a filter selects only failed jobs.
 Failed jobs stay for up to 14 days, so limit a filter with --since. aquifer job list previews it.
 `
 }

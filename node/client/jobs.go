@@ -91,7 +91,7 @@ func (c *Client) Submit(ctx context.Context, s Submission) (Receipt, error) {
 	return r, err
 }
 
-// Redrive runs a finished job again as a new job.
+// Redrive runs a finished job again as a new job. A repeat returns that job as a Duplicate.
 func (c *Client) Redrive(ctx context.Context, id string) (Receipt, error) {
 	return c.receipt(ctx, request{method: http.MethodPost, path: pathOf(id) + "/redrive"})
 }
@@ -110,9 +110,16 @@ func (h HeaderChanges) body() any {
 	return h
 }
 
-// RedriveWith is Redrive with other headers.
+// RedriveWith is Redrive with other headers. A repeat gets a fault of kind Conflict if the new job lacks them.
 func (c *Client) RedriveWith(ctx context.Context, id string, changes HeaderChanges) (Receipt, error) {
 	return c.receipt(ctx, request{method: http.MethodPost, path: pathOf(id) + "/redrive", body: changes.body()})
+}
+
+// RedriveAgain is RedriveWith that creates a new job even if the job has been redriven before.
+func (c *Client) RedriveAgain(ctx context.Context, id string, changes HeaderChanges) (Receipt, error) {
+	again := request{method: http.MethodPost, path: pathOf(id) + "/redrive", body: changes.body()}
+	again.query = queryOf(map[string]string{"again": "true"})
+	return c.receipt(ctx, again)
 }
 
 // RedriveWebhook schedules another delivery of a finished job's result to its webhook, or ends the backoff of a pending one.

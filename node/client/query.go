@@ -56,7 +56,7 @@ type Totals struct {
 	// Oldest is when the oldest job of a redrive or a redelivery was accepted. It is zero if there was none.
 	Oldest time.Time
 	// Kept counts the jobs that a deletion has selected and left: unfinished ones, those with a pending webhook, and
-	// those of batches.
+	// those of batches. A redrive leaves the calls that lack their credentials, and jobs that another has just redriven.
 	Kept int
 }
 
@@ -135,8 +135,8 @@ func (c *Client) CancelMatchingFunc(ctx context.Context, q Query, queued func(we
 }
 
 // RedriveMatching redrives the finished jobs that match q as the caller iterates, and yields the receipts of the new jobs. Without
-// Status and ResponseStatus it selects failed jobs. It skips jobs that have been redriven before, and cancelled jobs unless Reason
-// selects them. Errors are as for CancelMatching.
+// Status and ResponseStatus it selects failed jobs. It skips jobs that have been redriven before, reruns that got a 2xx, and
+// cancelled jobs unless Reason selects them. Errors are as for CancelMatching.
 func (c *Client) RedriveMatching(ctx context.Context, q Query, changes HeaderChanges) iter.Seq2[Receipt, error] {
 	q.Scope = cmp.Or(q.Scope, ScopeRegion) // the default of v0.12.0 is ScopeNode
 	redrive := request{method: http.MethodPost, path: "/jobs/redrive", query: q.params(), body: changes.body()}

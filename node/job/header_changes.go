@@ -60,6 +60,18 @@ func (c HeaderChanges) Apply(r *Request) error {
 	return nil
 }
 
+// AppliedTo reports whether Apply would leave r as it is.
+func (c HeaderChanges) AppliedTo(r *Request) bool {
+	return hasHeaders(r.Headers, c.Headers) && (r.WebhookURL == "" || hasHeaders(r.WebhookHeaders, c.WebhookHeaders))
+}
+
+func hasHeaders(all, some []Header) bool {
+	return !slices.ContainsFunc(some, func(c Header) bool {
+		same := func(h Header) bool { return strings.EqualFold(c.Name, h.Name) && c.Value == h.Value }
+		return !slices.ContainsFunc(all, same)
+	})
+}
+
 func replaceHeaders(old, changes []Header) []Header {
 	kept := slices.DeleteFunc(slices.Clone(old), func(h Header) bool {
 		return slices.ContainsFunc(changes, func(c Header) bool { return strings.EqualFold(c.Name, h.Name) })

@@ -30,7 +30,7 @@ type changePage struct {
 	Redriven  []receipt `json:"redriven,omitzero"`
 	Queued    []string  `json:"queued,omitzero"`
 	Deleted   []string  `json:"deleted,omitzero"`
-	// Kept counts the jobs that a deletion has selected and left.
+	// Kept counts the jobs that a deletion or a redrive has selected and left.
 	Kept int `json:"kept,omitzero"`
 	// OldestCreatedAt is when the oldest job that the page has redriven or redelivered was accepted.
 	OldestCreatedAt int64 `json:"oldest_created_at,omitzero"`

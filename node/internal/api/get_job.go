@@ -42,6 +42,7 @@ type summary struct {
 
 	Route           string `json:"route,omitempty"`
 	Model           string `json:"model,omitempty"`
+	BatchID         string `json:"batch_id,omitempty"`         // of the batch whose line it runs
 	RequestWithheld bool   `json:"request_withheld,omitempty"` // the job cannot be redriven
 
 	RetriesFromTarget bool `json:"retries_from_target,omitzero"` // MaxRetries is that of the target's entry
@@ -168,6 +169,9 @@ func (h *handler) summaryOf(s job.Snapshot) summary {
 	v.Route, v.Model, v.RequestWithheld = r.Route, routing.ModelOf(r.Call), r.Withheld != nil
 	if rules := h.Delivery.Of(s.Job); rules.SetsRetries(s.Job) {
 		v.MaxRetries, v.RetriesFromTarget = rules.MaxRetries, true
+	}
+	if r.BatchLine != nil {
+		v.BatchID = r.BatchLine.Batch
 	}
 	if r.TimeoutMS != job.UnsetTimeout {
 		v.TimeoutMS = &r.TimeoutMS

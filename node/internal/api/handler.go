@@ -22,9 +22,10 @@ type handler struct {
 	bodies   sync.Pool // of *[]byte, see request_body.go
 	decoding contentcoding.Limiter
 	// redriving is a one-slot semaphore for redrives by filter, so that two of them do not rerun the same job.
-	redriving   chan struct{}
-	redrivePlan redrivePlan // guarded by redriving
-	pipelines   bulk.Pipelines
+	redriving     chan struct{}
+	redrivePlan   redrivePlan // guarded by redriving
+	redriveClaims sync.Map    // has the IDs of the jobs that claimRedrive has claimed
+	pipelines     bulk.Pipelines
 }
 
 // endpoint serves a request and returns the status of its response.
@@ -109,6 +110,7 @@ func (h *handler) peerRoutes() []mux.Route {
 		h.declare("POST "+chunkPath, mux.Peer, h.batchChunk),
 		h.declare("POST "+waitPath, mux.Peer, h.waitForPeer),
 		h.declare("GET "+redrivenPath, mux.Peer, h.redriven),
+		h.declare("POST "+rerunsPath+"{id}/redrive", mux.Peer, h.compareRerun),
 		mux.Route{Pattern: "POST " + deletePath, Access: mux.Peer, Handler: http.HandlerFunc(h.deleteForPeer)},
 	)
 }

@@ -219,8 +219,12 @@ func (c conditions) matchesReceiver(j *job.Job) bool {
 
 // mayRedrive reports whether a redrive by filter may rerun a job. A cancelled job qualifies only if the filter names its reason,
 // and so does one that has run but lost its result. The jobs of a batch never do, because the batch would not get the new result.
+// Neither does a rerun that got a 2xx, which a repeat of its filter would otherwise select.
 func (c conditions) mayRedrive(s job.Snapshot) bool {
 	st, inBatch := s.State, s.Job.Request.BatchLine != nil || s.Job.IsRecord()
+	if !s.Job.RedriveOf.IsZero() && st.Phase() == job.Completed && st.Succeeded() {
+		return false
+	}
 	return st.Phase().Ended() && st.RedrivenAs.IsZero() && !s.Job.Voided(st) && s.Job.Request.Withheld == nil && !inBatch &&
 		!s.Job.IsNotification() && (c.reason != "" || !st.Cancelled()) && (st.Reason != job.ReasonResultLost || c.reason == job.ReasonResultLost)
 }

@@ -52,6 +52,11 @@ func (h *handler) selectInScope(ctx context.Context, f jobFilter) (selection, er
 		},
 	})
 	found := mergePages(result.All(), f.query.Limit)
+	if f.redrivable { // v0.12.0 lists the reruns that got a 2xx
+		found.jobs = slices.DeleteFunc(found.jobs, func(j selected) bool {
+			return j.summary.RedriveOf != "" && j.summary.Status == job.Completed && j.summary.ResponseStatus/100 == 2
+		})
+	}
 	found.skipped = append(found.skipped, skippedOf(result.Missing)...)
 	found.leftOut = regionNames(result.Retired)
 	return found, err

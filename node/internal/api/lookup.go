@@ -38,10 +38,11 @@ type foundJob struct {
 	status   int
 	response *bufferedResponse
 
-	UserID string     `json:"user_id"`
-	Status job.Status `json:"status"`
-	Error  string     `json:"error"`
-	Result struct {
+	UserID     string     `json:"user_id"`
+	RedrivenAs string     `json:"redriven_as"`
+	Status     job.Status `json:"status"`
+	Error      string     `json:"error"`
+	Result     struct {
 		BodyTruncated    bool `json:"body_truncated"`
 		DecodedTruncated bool `json:"decoded_truncated"`
 	} `json:"result"`

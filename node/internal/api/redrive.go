@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -24,10 +23,16 @@ func idOf(r *http.Request) (job.ID, error) {
 // redrive serves POST /jobs/{id}/redrive, which runs a finished job again as a new job.
 func (h *handler) redrive(w http.ResponseWriter, r *http.Request) int {
 	d, err := h.readRedrive(w, r)
-	if err != nil {
-		return h.fail(w, r, err)
+	if err == nil {
+		d.again, err = flagParam(r.URL.Query(), "again")
 	}
-	return h.withSecondLookup(d.serve)(w, r)
+	switch {
+	case err != nil:
+		return h.fail(w, r, err)
+	case r.URL.Query().Has(onlyOnce): // a filter checks the copies of a whole page
+		return h.withSecondLookup(d.serve)(w, r)
+	}
+	return h.withSecondLookup(d.serveOnce)(w, r)
 }
 
 // serve redrives the job in the request's path, on this node or on the one that has the job.
@@ -37,9 +42,12 @@ func (d redriveRequest) serve(h lookup, w http.ResponseWriter, r *http.Request) 
 		return h.fail(w, r, err)
 	}
 	unlock := h.Webhooks.Lock(r.Context(), id)
-	if r.URL.Query().Has(onlyOnce) && h.wasRedriven(r.Context(), id) {
+	if s, _ := h.Jobs.Get(r.Context(), id); !d.again && !s.State.RedrivenAs.IsZero() { // zero after an error
 		unlock()
-		return h.fail(w, r, fault.New(fault.Conflict, "job %s has been redriven already", id))
+		if r.URL.Query().Has(onlyOnce) {
+			return h.fail(w, r, alreadyRedriven(id))
+		}
+		return d.repeat(h.handler, w, r, s.State.RedrivenAs.String())
 	}
 	got, err := d.submit(r.Context(), h.Intake, id)
 	unlock()
@@ -48,9 +56,4 @@ func (d redriveRequest) serve(h lookup, w http.ResponseWriter, r *http.Request) 
 		return h.forwardJobLookup(w, d.forPeer(r), id, err)
 	}
 	return h.accepted(w, r, got)
-}
-
-func (h *handler) wasRedriven(ctx context.Context, id job.ID) bool {
-	s, _ := h.Jobs.Get(ctx, id) // zero after an error
-	return !s.State.RedrivenAs.IsZero()
 }

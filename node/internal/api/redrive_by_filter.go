@@ -48,12 +48,16 @@ func (h *handler) redrivePage(w http.ResponseWriter, r *http.Request, filter job
 	}
 	redriven := []receipt{}
 	var oldest int64
+	kept := 0
 	for id, cursor := range h.toRedrive(r.Context(), found) {
 		if len(redriven) == filter.query.Limit {
 			found.next = cursor
 			break
 		}
 		o := h.actOnJob(r, id, "redrive?"+onlyOnce, d.serve)
+		if o.status == http.StatusConflict {
+			kept++
+		}
 		if o.movedOn() {
 			continue
 		}
@@ -68,7 +72,8 @@ func (h *handler) redrivePage(w http.ResponseWriter, r *http.Request, filter job
 		redriven = append(redriven, got)
 		oldest = earlier(oldest, found.createdAt(id))
 	}
-	return writeJSON(w, http.StatusOK, changePage{Redriven: redriven, OldestCreatedAt: oldest, pageEnd: found.end()})
+	done := changePage{Redriven: redriven, Kept: kept, OldestCreatedAt: oldest, pageEnd: found.end()}
+	return writeJSON(w, http.StatusOK, done)
 }
 
 // createdAt returns when a job of the page or of the plan was accepted. The ID of a migrated job has no time, but such

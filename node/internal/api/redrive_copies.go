@@ -21,6 +21,9 @@ type redrivenJobs struct {
 	JobIDs []string `json:"job_ids"`
 	// Webhooks lists the jobs whose webhook is pending or delivered, by that state. v0.12.0 omits it.
 	Webhooks map[job.WebhookState][]string `json:"webhooks,omitzero"`
+	// Reruns has the IDs of the reruns, and Claims counts the redrives in progress. v0.12.0 omits both.
+	Reruns []string `json:"reruns,omitzero"`
+	Claims int      `json:"claims,omitzero"`
 }
 
 // redriven serves GET redrivenPath. It returns those of the comma-separated ids whose copy on this node has been redriven, or with a
@@ -43,13 +46,17 @@ func (h *handler) redriven(w http.ResponseWriter, r *http.Request) int {
 	return writeJSON(w, http.StatusOK, h.redrivenIn(r.Context(), scope, ids))
 }
 
+// scopeOfCopies returns the scope in which other nodes may have copies of this node's finished jobs.
+func (h *handler) scopeOfCopies() fanout.Scope {
+	if h.regionsShareJobs() {
+		return fanout.Fleet
+	}
+	return fanout.Region
+}
+
 // notRedriven returns those of at most maxLimit jobs that have not been redriven on any node.
 func (h *handler) notRedriven(ctx context.Context, jobs []job.ID) []job.ID {
-	scope := fanout.Region
-	if h.regionsShareJobs() {
-		scope = fanout.Fleet
-	}
-	redriven := h.redrivenIn(ctx, scope, jobs).JobIDs
+	redriven := h.redrivenIn(ctx, h.scopeOfCopies(), jobs).JobIDs
 	return slices.DeleteFunc(slices.Clone(jobs), func(id job.ID) bool { return slices.Contains(redriven, id.String()) })
 }
 
@@ -83,14 +90,20 @@ func (h *handler) redrivenIn(ctx context.Context, scope fanout.Scope, jobs []job
 	})
 	for _, found := range result.All() {
 		all.JobIDs = append(all.JobIDs, found.JobIDs...)
+		all.Reruns = append(all.Reruns, found.Reruns...)
+		all.Claims += found.Claims
 		for state, ids := range found.Webhooks {
 			all.Webhooks[state] = append(all.Webhooks[state], ids...)
 		}
 	}
 	for i, id := range jobs {
+		if _, claimed := h.redriveClaims.Load(id); claimed { // first, because a claim ends after the store has the rerun
+			all.Claims++
+		}
 		s, _ := h.Jobs.Get(ctx, id) // zero after an error
 		if !s.State.RedrivenAs.IsZero() {
 			all.JobIDs = append(all.JobIDs, ids[i])
+			all.Reruns = append(all.Reruns, s.State.RedrivenAs.String())
 		}
 		if state := s.Webhook.State; state == job.WebhookPending || state == job.WebhookDelivered {
 			all.Webhooks[state] = append(all.Webhooks[state], ids[i])

@@ -19,6 +19,7 @@ type redriveRequest struct {
 	changes job.HeaderChanges
 	raw     []byte                   // for the node that has the job
 	confine func(*job.Request) error // nil without a user token
+	again   bool                     // the job may have a rerun already
 }
 
 // readRedrive reads the body of a redrive, unless the node is draining.
@@ -26,6 +27,10 @@ func (h *handler) readRedrive(w http.ResponseWriter, r *http.Request) (redriveRe
 	if err := h.drainingFault(); err != nil {
 		return redriveRequest{}, err
 	}
+	return h.readHeaderChanges(w, r)
+}
+
+func (h *handler) readHeaderChanges(w http.ResponseWriter, r *http.Request) (redriveRequest, error) {
 	body := h.buffer()
 	defer h.release(body)
 	if err := h.readBody(w, r, body); err != nil {

@@ -77,35 +77,35 @@ func (h *handler) onlyOwnJob(serve endpoint) endpoint {
 		if user == "" {
 			return serve(w, r)
 		}
-		switch owner, status := h.userOfJob(w, r); {
+		id, err := idOf(r)
+		if err != nil {
+			return h.fail(w, r, err)
+		}
+		switch found, status := h.findJobOrFail(w, r, id); {
 		case status != 0:
 			return status
-		case owner != user:
+		case found.UserID != user:
 			return h.fail(w, r, fault.New(fault.NotFound, "job not found"))
 		}
 		return serve(w, r)
 	}
 }
 
-// userOfJob returns the user of the job in the request's path, or "" if there is no such job. It looks wherever GET /jobs/{id}
-// does. If the lookup fails, userOfJob responds with the failure and returns its status.
-func (h *handler) userOfJob(w http.ResponseWriter, r *http.Request) (user string, status int) {
-	id, err := idOf(r)
-	if err != nil {
-		return "", 0
-	}
+// findJobOrFail returns the job in the request's path, or zero if there is no such job. If the lookup fails, it
+// responds with the failure and returns its status.
+func (h *handler) findJobOrFail(w http.ResponseWriter, r *http.Request, id job.ID) (_ foundJob, status int) {
 	if s, err := h.Jobs.Get(r.Context(), id); err == nil {
-		return s.Job.Request.UserID, 0
+		return foundJob{UserID: s.Job.Request.UserID, Status: s.State.Phase()}, 0
 	}
 	switch found := h.findJob(r, id); {
 	case found.status == http.StatusNotFound:
-		return "", 0
+		return foundJob{}, 0
 	case r.Context().Err() != nil:
-		return "", statusClientClosed
+		return foundJob{}, statusClientClosed
 	case found.status == http.StatusOK:
-		return found.UserID, 0
+		return found, 0
 	default:
 		w.Header().Set("Retry-After", cmp.Or(found.response.header.Get("Retry-After"), "1"))
-		return "", writeJSON(w, found.status, errorBody{Error: found.Error})
+		return foundJob{}, writeJSON(w, found.status, errorBody{Error: found.Error})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -39,7 +40,7 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 			"job %s cannot be redriven, because its request was not stored; a route stores every request that has an Idempotency-Key", id)
 	}
 	request := old.Job.Request
-	request.ExecuteBefore, request.ExecuteAfter = 0, 0 // the times applied only to the original job
+	dropTimes(&request, old.State.Cancelled())
 	if err := edit(&request); err != nil {
 		return Receipt{}, err
 	}
@@ -53,10 +54,20 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 	request.BatchLine = nil // the batch keeps the first result
 	got, err := in.accept(ctx, Submission{Request: &request}, id)
 	if err == nil && in.Record != nil {
-		// The new job runs even if this write fails. The only effect is that a redrive by filter may rerun the old job once more.
+		// The new job runs even if this write fails. The only effect is that a repeated redrive may rerun the old job once more.
 		_ = in.Record(context.WithoutCancel(ctx), id, old.State.Redriven(got.ID))
 	}
 	return got, err
+}
+
+// dropTimes removes the delay and the deadline of the original job. A redrive undoes a cancellation, so a cancelled job
+// keeps those that are in the future.
+func dropTimes(q *job.Request, cancelled bool) {
+	for _, at := range []*int64{&q.ExecuteAfter, &q.ExecuteBefore} {
+		if !cancelled || *at <= time.Now().UnixMilli() {
+			*at = 0
+		}
+	}
 }
 
 // isLostSessionID reports whether h is a redacted header such as X-Claude-Code-Session-Id. Agents send one with each

@@ -239,7 +239,7 @@ components:
     Redrivable:
       name: redrivable
       in: query
-      description: Selects the finished jobs that have their request and were not redriven. Cancelled jobs match only if `reason` selects them.
+      description: Selects the finished jobs that have their request and were not redriven, except reruns that got a 2xx. Cancelled jobs match only if `reason` selects them.
       schema: {type: boolean, enum: [true]}
     Scope:
       name: scope
@@ -347,6 +347,7 @@ components:
         priority: {type: string, enum: [high, low], description: Absent for `normal`.}
         route: {type: string, description: The route through which the call arrived.}
         model: {type: string, description: The model that a route's call names.}
+        batch_id: {type: string, description: The batch whose line the job runs.}
         request_withheld: {type: boolean, description: "The body and the credentials were not stored, so the job cannot be redriven."}
         reason: {type: string, description: Why the job failed.}
         redrive_of: {$ref: "#/components/schemas/JobID"}

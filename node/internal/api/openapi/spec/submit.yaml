@@ -66,11 +66,22 @@ paths:
       operationId: redriveJob
       tags: [jobs]
       summary: Run a finished job again as a new job
-      description: A route's call whose credentials were not stored gets 409, unless `headers` has them.
+      description: >-
+        A job is redriven once. A repeat gets 409 if the rerun lacks the headers in its body, or has expired.
+        A route's call whose credentials were not stored gets 409, unless `headers` has them.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
+        - name: again
+          in: query
+          description: Creates a new job even if the job has been redriven before.
+          schema: {type: string, enum: ["true"]}
       requestBody: {$ref: "#/components/requestBodies/HeaderChanges"}
       responses:
+        "200":
+          description: The job has been redriven before. The receipt is that of its latest rerun, with `duplicate`.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Receipt"}
         "201": {$ref: "#/components/responses/Accepted"}
         "400": {$ref: "#/components/responses/Invalid"}
         "404": {$ref: "#/components/responses/NotFound"}
@@ -264,6 +275,7 @@ components:
       required: [redriven]
       properties:
         redriven: {type: array, items: {$ref: "#/components/schemas/Receipt"}}
+        kept: {type: integer, description: "The selected jobs that lack their credentials, or that another request has just redriven."}
         oldest_created_at: {$ref: "#/components/schemas/OldestCreatedAt"}
         next_cursor: {type: string, description: Absent on the last page.}
         skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
