@@ -17,6 +17,11 @@ import (
 // startBatch creates a batch of count lines on a route, and returns its ID. The lines of a batch with the method GET are invalid.
 func (n *testNode) startBatch(route, method string, count int) string {
 	n.t.Helper()
+	return n.startBatchAt(route, method, "/v1/embeddings", count)
+}
+
+func (n *testNode) startBatchAt(route, method, path string, count int) string {
+	n.t.Helper()
 	post := func(collection, contentType, body string) string {
 		resp, err := http.Post(n.url+"/via/"+route+"/v1/_aquifer/"+collection, contentType, strings.NewReader(body))
 		check(n.t, err)
@@ -27,11 +32,11 @@ func (n *testNode) startBatch(route, method string, count int) string {
 	}
 	var lines strings.Builder
 	for i := range count {
-		fmt.Fprintf(&lines, `{"custom_id": "line-%d", "method": %q, "url": "/v1/embeddings", "body": {"model": %q}}`+"\n", i, method, markup)
+		fmt.Fprintf(&lines, `{"custom_id": "line-%d", "method": %q, "url": %q, "body": {"model": %q}}`+"\n", i, method, path, markup)
 	}
 	const part = "--b\r\nContent-Disposition: form-data; name=%s\r\n\r\n%s\r\n"
 	file := post("files", "multipart/form-data; boundary=b", fmt.Sprintf(part+part+"--b--\r\n", "purpose", "batch", "file", lines.String()))
-	return post("batches", "application/json", `{"input_file_id": "`+file+`", "endpoint": "/v1/embeddings", "completion_window": "24h"}`)
+	return post("batches", "application/json", `{"input_file_id": "`+file+`", "endpoint": "`+path+`", "completion_window": "24h"}`)
 }
 
 func TestBatchesCanBeCancelledDownloadedAndDeleted(t *testing.T) {

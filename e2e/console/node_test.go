@@ -37,12 +37,13 @@ routes:
 
 // testNode is a real node on a loopback port. Its connections to all named hosts go to one test server.
 type testNode struct {
-	t      *testing.T
-	url    string
-	client *client.Client // needs no token
-	stop   func()
-	keys   atomic.Int64
-	down   *atomic.Bool // makes the test server respond with 502
+	t        *testing.T
+	url      string
+	client   *client.Client // needs no token
+	stop     func()
+	settings []string // for a restart
+	keys     atomic.Int64
+	down     *atomic.Bool // makes the test server respond with 502
 }
 
 // startNode runs a node until the test ends. In env, SELF stands for the node's URL.
@@ -147,7 +148,7 @@ func startNodeAt(t *testing.T, listener net.Listener, env ...string) *testNode {
 	case <-done:
 		t.Fatal("the node did not start")
 	}
-	return &testNode{t: t, url: url, client: n.Client(), stop: stop, down: down}
+	return &testNode{t: t, url: url, client: n.Client(), stop: stop, settings: settings, down: down}
 }
 
 func serveTarget(w http.ResponseWriter, r *http.Request) {
@@ -160,6 +161,9 @@ func serveTarget(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 	case "/v1/chat/completions":
 		serveCompletion(w, r)
+	case "/v1/responses":
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"error": {"message": "the model has crashed"}}`)
 	case "/socket":
 		serveSocket(w, r)
 	case "/html":

@@ -16,12 +16,11 @@ func TestUserTokenShowsOnlyThatUser(t *testing.T) {
 	p := openConsole(n, "")
 	p.see("Enter a token")
 	p.keys("example-user-token\r")
-	p.see("This page is not available", "got a user token")
-
-	p.visit("#/jobs")
-	if p.see("/own"); strings.Contains(p.text(), "/private") {
+	if p.see("/own", "of this token's user"); strings.Contains(p.text(), "/private") {
 		t.Errorf("the page shows another user's job: %s", p.text())
 	}
+	p.visit("#/targets")
+	p.see("This page is not available", "got a user token")
 	p.visit("#/jobs/" + id)
 	p.see(id)
 	for _, user := range []string{"ada", "bob"} {
@@ -40,4 +39,8 @@ func TestUserTokenShowsOnlyThatUser(t *testing.T) {
 	p.see("No calls today")
 	p.visit("#/websockets")
 	p.see("No sessions")
+
+	n.stop()
+	p.press("#sign-out")
+	p.see("Enter a token")
 }

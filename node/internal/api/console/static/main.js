@@ -9,7 +9,7 @@
 import { get, token } from "./api.js";
 import { badge, empty, link, notice } from "./components.js";
 import { render } from "./dom.js";
-import { currentRoute, href, reload } from "./router.js";
+import { currentRoute, href } from "./router.js";
 import * as batches from "./views/batches.js";
 import * as cluster from "./views/cluster.js";
 import * as job from "./views/job.js";
@@ -57,6 +57,7 @@ async function refresh({ force = false } = {}) {
   } catch (error) {
     if (thisRefresh !== latestRefresh) return;
     if (error.status === 401) return showSignIn(); // polling resumes with a new token
+    if (error.status === 403 && page === overview) return location.replace(href("jobs")); // a user token
     if (error.status === 403) return showForbidden(error); // polling resumes on another page
     showError(error, hash);
   }
@@ -93,8 +94,9 @@ function showPage(next, route) {
 function showSignIn() {
   shown = null;
   const rejected = token.get() !== null;
+  if (!rejected && document.querySelector(".sign-in")) return; // keeps the form's message
   token.clear();
-  document.querySelector("dialog")?.close();
+  closeDialog();
   element("view").replaceChildren(signIn(rejected));
   element("view").querySelector("input").focus();
   showStatus(badge("signed out"));
@@ -126,13 +128,19 @@ function showStatus(state, problem) {
   }
 }
 
+const closeDialog = () => document.querySelector("dialog")?.close();
 const focusContent = () => document.querySelector("main").focus({ preventScroll: true });
 
 element("skip").onclick = focusContent;
 element("sign-out").onclick = () => {
   token.clear();
-  reload();
+  clearTimeout(timer);
+  latestRefresh++; // discards a poll in flight
+  showSignIn(); // without a request, because the node may be unreachable
 };
-addEventListener("hashchange", () => refresh());
+addEventListener("hashchange", () => {
+  closeDialog(); // it concerns the page that the operator has left
+  refresh();
+});
 addEventListener("reload", () => refresh({ force: true }));
 refresh();

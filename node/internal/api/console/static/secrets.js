@@ -1,7 +1,7 @@
 // Masks credentials, so that a shared screen or a screenshot does not reveal them.
 
 const mask = "••••••";
-const secretName = /auth|cookie|credential|jwt|key|pass|pwd|secret|session|sig|token|^code$/i;
+const secretName = /auth|cookie|credential|hmac|jwt|key|pass|pwd|secret|session|sig|token|^(code|appid)$/i;
 
 /** Masks the user information and the secret query parameters of every URL in text. */
 export function maskURLs(text) {

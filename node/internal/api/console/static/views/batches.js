@@ -2,7 +2,7 @@
 
 import { actionButton, openDialog } from "../actions.js";
 import { apiURL, download, get, post, remove } from "../api.js";
-import { actions, badge, card, choice, code, empty, field, filters, heading, link, meter, muted, note, table } from "../components.js";
+import { actions, badge, card, choice, code, empty, field, filters, heading, link, meter, muted, note, notice, table } from "../components.js";
 import { h } from "../dom.js";
 import { ago, compact, count, duration, plural, shellWord, time, visible } from "../format.js";
 import { href } from "../router.js";
@@ -34,16 +34,17 @@ export function view(page, { parameters, stats }) {
       field("User ID", { name: "user_id", value: parameters.user_id ?? "" }),
       field("Route", { name: "route", value: parameters.route ?? "" }),
       choice("Status", "status", Object.keys(tones), parameters.status)),
-    page.incomplete && note(`Some batches may be missing: ${page.incomplete}.`),
+    page.incomplete && notice("warn", "Some batches may be missing:", `${page.incomplete}.`),
     results(page, parameters, stats.time),
   ];
 }
 
-function results({ data: batches, has_more: hasMore, last_id: last, error }, parameters, now) {
+function results({ data: batches, has_more: hasMore, last_id: last, error, incomplete }, parameters, now) {
   if (error) return empty("No batches to show", `The node responded: ${error.message}.`);
+  if (batches.length === 0 && incomplete) return null;
   if (batches.length === 0 && Object.keys(parameters).length > 0) return empty("No batch matches", link(href("batches"), "Clear the filters"));
   if (batches.length === 0) {
-    return empty("No batches yet", ["Create one with OpenAI's SDK on a route that has ", code("batches: local"), ", or with this command:"],
+    return empty("No batches yet", ["Create one with OpenAI's SDK on a route that has ", code("batches: local"), ", or with this command, which deletes its batch at the end:"],
       `aquifer batch prompts.jsonl -o results.jsonl \\\n  --server ${shellWord(apiURL("").href.replace(/\/$/, ""))} --route NAME`);
   }
   const pageLink = (label, after) => h("a", { class: "button", href: href("batches", { ...parameters, after }) }, label);
@@ -54,6 +55,8 @@ function results({ data: batches, has_more: hasMore, last_id: last, error }, par
 const clip = (...content) => h("span", { class: "clip" }, content);
 const shorten = (text) => (text.length > maxUserCharacters ? `${text.slice(0, maxUserCharacters - 1)}…` : text);
 const finished = ({ request_counts: { completed, failed } }) => completed + failed;
+/** Counts the lines without a result, as aquifer batch does. A response with status 200 may hold an error. */
+const failures = (batch) => batch.request_counts.failed + (batch.aquifer.failed_responses ?? 0);
 const isRunning = ({ status }) => status === "in_progress" || status === "cancelling";
 
 function summary(batch) {
@@ -75,14 +78,19 @@ function problemOf({ errors, aquifer: { waiting, last_error: lastError } }) {
 function status(batch) {
   const { limit, rps, waiting } = batch.aquifer;
   if (waiting && batch.status === "in_progress") return badge("waiting", "warn");
+  if (batch.status === "completed" && failures(batch) > 0) {
+    return badge("completed with errors", failures(batch) < batch.request_counts.total ? "warn" : "bad");
+  }
   const left = batch.status === "in_progress" && rps > 0 && `${duration(Math.max((batch.request_counts.total - finished(batch)) / rps, 1) * 1000)} left`;
   return [badge(batch.status.replace("_", " "), tones[batch.status]), note(left), note(limit && limitName({ limit }))];
 }
 
 function progress(batch) {
-  const { total, failed } = batch.request_counts;
+  const { total } = batch.request_counts;
   if (total === 0) return muted("–");
-  return [meter(finished(batch), total), `${count(finished(batch))} of ${count(total)}`, note(failed > 0 && `${count(failed)} failed`)];
+  const succeeded = finished(batch) - failures(batch);
+  const others = `${count(failures(batch))} ${batch.cancelling_at ? "cancelled or failed" : "failed"}`;
+  return [meter(succeeded, total), `${count(succeeded)} of ${count(total)} succeeded`, note(failures(batch) > 0 && others)];
 }
 
 const columns = (now) => [
@@ -97,8 +105,9 @@ const columns = (now) => [
 
 function buttons(batch) {
   const named = (label) => ({ "aria-label": `${label} ${batch.id}`, "data-key": label });
+  const [save, file] = isRunning(batch) ? ["Download so far", `${batch.id}.partial.jsonl`] : ["Download", `${batch.id}.jsonl`];
   return actions(
-    finished(batch) > 0 && actionButton("Download", () => download(`batches/${batch.id}/results`, `${batch.id}.jsonl`), named("Download")),
+    finished(batch) > 0 && actionButton(save, () => download(`batches/${batch.id}/results`, file), named(save)),
     batch.status === "in_progress" && h("button", { onclick: () => confirmCancel(batch), ...named("Cancel") }, "Cancel"),
     !isRunning(batch) && h("button", { onclick: () => confirmDelete(batch), ...named("Delete") }, "Delete"));
 }

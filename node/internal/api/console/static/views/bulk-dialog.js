@@ -1,7 +1,7 @@
 // The actions on all jobs or webhooks that a filter matches. Each counts them first, and then shows its progress.
 
 import { openDialog } from "../actions.js";
-import { get, nodeTime, postPage } from "../api.js";
+import { get, nodeTime, postPage, UnknownOutcome } from "../api.js";
 import { code, facts, meter } from "../components.js";
 import { h, render } from "../dom.js";
 import { ago, count, plural, time } from "../format.js";
@@ -10,6 +10,7 @@ const pageSize = 200;
 const labels = {
   user_id: "User ID", target: "Target", key_prefix: "Key starts with", order_key: "Order key",
   reason: "Reason starts with", status: "Status", webhook: "Webhook", receiver: "Receiver",
+  response_status: "Response",
 };
 
 /** Returns the parameters of the job list that the node can filter by. */
@@ -50,20 +51,60 @@ async function eachPage(dialog, next) {
 const age = (unixMS) => h("strong", { title: time(unixMS) }, ago(nodeTime() - unixMS));
 
 /** Counts the jobs of a filter. until keeps a later request from the jobs that arrive after the count. */
-async function countJobs(dialog, filter, onProgress) {
-  let total = 0;
+async function countJobs(dialog, filter, status) {
+  const ids = new Set();
   let latest = 0;
   let oldest = Infinity;
+  let lines = 0;
+  render(status, "Counting…");
   const skipped = await eachPage(dialog, async (cursor) => {
     const page = await get("jobs", { ...filter, cursor, limit: pageSize });
-    total += page.jobs.length;
+    for (const job of page.jobs) ids.add(job.job_id);
+    lines += page.jobs.filter((job) => job.batch_id).length;
     latest = Math.max(latest, ...page.jobs.map(changedAt));
     oldest = Math.min(oldest, ...page.jobs.map((job) => job.created_at));
-    onProgress(total);
+    render(status, `Counting… ${count(ids.size)} so far.`);
     return page;
   });
   const afterCounted = latest + 1 || nodeTime() + 1000;
-  return { total, oldest, skipped, until: skipped ? Math.max(afterCounted, nodeTime()) : afterCounted };
+  const until = filter.until ?? (skipped ? Math.max(afterCounted, nodeTime()) : afterCounted);
+  return { ids, lines, oldest, skipped, until };
+}
+
+const describe = ({ ids, lines, oldest }, noun, where) => [
+  "This affects ", h("strong", {}, `${plural(ids.size, noun)} ${where}`), ".",
+  ids.size > 0 && [" The oldest job was accepted ", age(oldest), "."],
+  lines > 0 && ` That includes lines of batches (${count(lines)}).`,
+];
+
+/** Changes at most total jobs, and returns the message for a complete success. */
+async function changeJobs(dialog, { noun, verb, path, list }, { filter, body, total, where }) {
+  const status = dialog.querySelector("[role=status]");
+  let done = 0;
+  let kept = 0;
+  let skipped;
+  const result = () => `${plural(done, noun)} ${verb}`;
+  try {
+    skipped = await eachPage(dialog, async (cursor) => {
+      render(status, meter(done, total), `${count(done)} of ${count(total)} ${verb}. Close to stop.`);
+      const page = await postPage(path, { ...filter, cursor, limit: Math.min(pageSize, total - done) }, body);
+      done += page[list].length;
+      kept += page.kept ?? 0;
+      return done < total ? page : { ...page, next_cursor: undefined };
+    });
+  } catch (error) {
+    const unknown = error instanceof UnknownOutcome;
+    render(status, unknown ? `Between ${count(done)} and ${plural(total, noun)} were ${verb}.` : `${result()} ${where}.`);
+    error.message = unknown ? `Stopped: ${error.message} It is safe to repeat.` : `Stopped with ${result()}: ${error.message}`;
+    throw error;
+  }
+  render(status, `${result()} ${where}.`);
+  const left = [
+    kept > 0 && `${plural(kept, noun)} left out: without stored credentials, or redriven meanwhile.`,
+    skipped && `Not reached: ${skipped} Repeat this when it is back.`,
+  ].filter(Boolean);
+  if (left.length > 0) throw new Error(left.join(" "));
+  return `${result()} ${where}.`;
 }
 
 /**
@@ -71,41 +112,43 @@ async function countJobs(dialog, filter, onProgress) {
  * its parameters to its path, and each page names the changed jobs in its list. body turns its fields into the body.
  */
 export async function openBulkDialog(action, filter, where) {
-  const { noun, verb, path, list, parameters, body } = action;
-  const status = h("p", { role: "status" }, "Counting…");
+  const { noun, verb, parameters, body } = action;
+  const status = h("p", { role: "status" });
   const shown = Object.entries(filterOf(filter)).map(([name, value]) => [labels[name], code(value)]);
   const selects = Object.keys(filterOf(filter)).some((name) => name !== "status");
   const state = filter.status === "queued" ? "unfinished" : filter.status;
   const everything = !selects && h("p", {}, h("strong", {}, `No filter is set: this is every ${state} job ${where}.`));
   let counted;
-  let done = 0;
-  const result = () => `${plural(done, noun)} ${verb}`;
-  const changePage = async (values, cursor) => {
-    render(status, meter(done, counted.total), `${count(done)} of ${count(counted.total)} ${verb}. Close to stop.`);
-    const page = await postPage(path, { ...filter, ...parameters, until: counted.until, cursor }, body?.(values));
-    done += page[list].length;
-    return page;
-  };
+  // The operator may confirm long after the count, when a node is back or more webhooks have failed.
   const apply = async (values) => {
-    submit.disabled = true;
-    const skipped = await eachPage(dialog, (cursor) => changePage(values, cursor)).catch((error) => {
-      throw Object.assign(error, { message: `Stopped with ${result()}: ${error.message}` });
-    }).finally(() => {
-      render(status, `${result()} ${where}.`);
-      submit.disabled = false;
-    });
-    if (skipped) throw new Error(`Not reached: ${skipped} Repeat this when it is back.`);
-    return `${result()} ${where}.`;
+    const confirmed = counted;
+    const bounded = { ...filter, until: confirmed.until };
+    counted = await countJobs(dialog, bounded, status);
+    render(status, describe(counted, noun, where));
+    if ([...counted.ids].some((id) => !confirmed.ids.has(id))) {
+      throw new Error(`More ${noun}s match now, so none was ${verb}. Check the new count, and confirm again.`);
+    }
+    if (counted.ids.size === 0) {
+      throw new Error(counted.skipped ? `Not reached: ${counted.skipped}` : `No ${noun} is left to be ${verb}.`);
+    }
+    const change = { filter: { ...bounded, ...parameters }, body: body?.(values), total: counted.ids.size, where };
+    return changeJobs(dialog, action, change);
   };
-  const dialog = openDialog({ ...action, fields: [facts(shown), everything, action.fields, status], action: apply });
+  const dialog = openDialog({
+    ...action,
+    fields: [facts(shown), everything, action.fields, status],
+    action: (values) => {
+      submit.disabled = true;
+      return apply(values).finally(() => (submit.disabled = false));
+    },
+  });
   const submit = dialog.querySelector("button:last-child");
   submit.disabled = true;
   try {
-    counted = await countJobs(dialog, filter, (n) => render(status, `Counting… ${count(n)} so far.`));
-    render(status, "This affects ", h("strong", {}, `${plural(counted.total, noun)} ${where}`), ".",
-      counted.total > 0 && [" The oldest job was accepted ", age(counted.oldest), "."]);
+    counted = await countJobs(dialog, filter, status);
+    render(status, describe(counted, noun, where));
     render(dialog.querySelector(".error"), counted.skipped && `Not counted: ${counted.skipped}`);
-    submit.disabled = counted.total === 0;
+    submit.disabled = counted.ids.size === 0;
   } catch (error) {
     render(status, `The count failed: ${error.message}`);
   }

@@ -1,7 +1,7 @@
 // The buttons that cancel and redrive the jobs of the list's filter, and that redeliver and drop their webhooks.
 
 import { h } from "../dom.js";
-import { navigate } from "../router.js";
+import { href, reload } from "../router.js";
 import { filterOf, openBulkDialog } from "./bulk-dialog.js";
 import { isFinished } from "./job-summary.js";
 import { webhookListActions } from "./webhook-actions.js";
@@ -18,7 +18,7 @@ const cancel = {
 
 const redrive = (status, reason) => ({
   title: `Redrive the ${status} jobs that match?`,
-  text: ["Each runs again as a new job. Jobs that were already redriven are skipped.",
+  text: ["Each runs again as a new job. Jobs that were already redriven, and reruns that got a 2xx, are skipped.",
     status === "failed" && !reason && " So are cancelled jobs, unless you filter by the reason “cancelled”."],
   submit: `Redrive ${status} jobs`, verb: "redriven", noun: "job",
   path: "jobs/redrive", list: "redriven",
@@ -43,12 +43,15 @@ export function bulkButtons({ jobs, cursor, scope, error }, parameters, where) {
   const open = ({ submit }) => {
     // The form has the filter that the operator sees, even if it has not been submitted yet.
     const shown = Object.fromEntries(new FormData(document.querySelector(".filters")));
-    navigate("jobs", shown);
+    if (href("jobs", shown) !== location.hash) history.pushState(null, "", href("jobs", shown)); // keeps the dialog open
+    reload();
     const action = actionsFor(shown).find((a) => a.submit === submit);
     if (action) openBulkDialog(action, { ...filterOf(shown), ...action.narrow, scope }, where);
   };
-  const mayBeElsewhere = (cursor || parameters.cursor) && (parameters.status || jobs.length === 0);
+  const partlyCancelled = jobs.some((job) => job.reason === "cancelled");
+  const mayBeElsewhere = (action) =>
+    (cursor || parameters.cursor) && (parameters.status || jobs.length === 0 || (action === cancel && partlyCancelled));
   return actionsFor(parameters)
-    .filter(({ affects }) => !error && (mayBeElsewhere || jobs.some(affects)))
+    .filter((a) => !error && (mayBeElsewhere(a) || jobs.some(a.affects)))
     .map((a) => h("button", { class: a.danger && "danger", "data-key": a.submit, onclick: () => open(a) }, a.submit));
 }

@@ -1,6 +1,8 @@
 // The parts of a job that the list and the job's page both show.
 
-import { badge, muted } from "../components.js";
+import { openDialog } from "../actions.js";
+import { badge, code, facts, muted } from "../components.js";
+import { h } from "../dom.js";
 import { maskURLs } from "../secrets.js";
 
 export const isFinished = (job) => job.status === "completed" || job.status === "failed";
@@ -13,6 +15,13 @@ export function statusBadge(job) {
 export const statusCode = (status) => badge(status, status < 400 ? "good" : status < 500 ? "warn" : "bad");
 
 export const destination = (job) => [muted(`${job.method} `), job.pool_id ? `pool:${job.pool_id} ${maskURLs(job.url)}`.trim() : maskURLs(job.url)];
+
+/** Returns a button whose dialog names the job. The dialog's fields, if it has any, are a function. */
+export function jobButton(job, dialog) {
+  const named = () => facts([["Job", code(job.job_id)], ["Request", destination(job)]]);
+  const onclick = () => openDialog({ ...dialog, fields: [named(), dialog.fields?.()] });
+  return h("button", { class: dialog.danger && "danger", onclick }, dialog.submit);
+}
 
 /** Shortens the default user ID of a route call to the digits that the routes page shows. */
 export const shortUser = (id) => id.replace(/^(key-[0-9a-f]{8})[0-9a-f]{24}$/, "$1…");

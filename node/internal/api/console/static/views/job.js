@@ -1,6 +1,5 @@
 // The page of one job: why it waits, its attempts and its result, with cancel and redrive.
 
-import { openDialog } from "../actions.js";
 import { get, post } from "../api.js";
 import { badge, card, code, empty, facts, heading, link, muted, note, notice, table, tiles } from "../components.js";
 import { h } from "../dom.js";
@@ -8,11 +7,12 @@ import { count, duration, elapsed, plural, time } from "../format.js";
 import { observe } from "../job-events.js";
 import { href, navigate } from "../router.js";
 import { maskHeader, maskURLs } from "../secrets.js";
-import { destination, isFinished, statusBadge, statusCode } from "./job-summary.js";
+import { destination, isFinished, jobButton, statusBadge, statusCode } from "./job-summary.js";
 import { explainReason, reasonWords } from "./wait-reasons.js";
 import { webhookButtons } from "./webhook-actions.js";
 
 const maxPosition = 1000; // stands for every later position too
+const restMS = 3000; // for a finished job, which another operator may redrive
 
 export const title = "Job";
 
@@ -20,14 +20,15 @@ export async function load({ id }) {
   try {
     const job = /^[0-9a-f]{32}$/.test(id) ? await get(`jobs/${id}`) : null;
     if (job && !isFinished(job)) observe(id);
-    return job;
+    return job && { ...job, loadedAt: Date.now() };
   } catch (error) {
     if (error.status === 404) return null;
     throw error;
   }
 }
 
-export const isLive = (job) => job !== null && (!isFinished(job) || job.webhook.state === "pending");
+export const isLive = (job) =>
+  job !== null && (!isFinished(job) || job.webhook.state === "pending" || Date.now() - job.loadedAt > restMS);
 
 export function view(job) {
   if (!job) return empty("Job not found", ["The ID is wrong, or the job has expired or was deleted. ", link(href("jobs"), "List the jobs")]);
@@ -92,17 +93,19 @@ function buttons(job) {
   };
   const redrive = {
     title: "Run this job again?",
-    text: "The node sends the same request as a new job.",
-    submit: "Redrive",
+    text: [job.redriven_as && "The job has been redriven already. ", "The node sends the same request as a new job.",
+      job.batch_id && " Its batch keeps the first result, and does not get the new one."],
+    submit: job.redriven_as ? "Redrive again" : "Redrive",
     action: async () => {
-      navigate(`jobs/${(await post(`${path}/redrive`)).job_id}`);
-      return "Created a new job.";
+      const rerun = await post(`${path}/redrive${job.redriven_as ? "?again=true" : ""}`);
+      navigate(`jobs/${rerun.job_id}`);
+      return rerun.duplicate ? "The job was redriven before. This is its rerun." : "Created a new job.";
     },
   };
   const dialog = isFinished(job) ? redrive : cancel;
   return [
     ...webhookButtons(job),
-    (dialog === cancel || !job.request_withheld) && h("button", { class: dialog.danger && "danger", onclick: () => openDialog(dialog) }, dialog.submit),
+    (dialog === cancel || !job.request_withheld) && jobButton(job, dialog),
   ];
 }
 
@@ -119,6 +122,7 @@ function request(job) {
     ["Max retries", job.max_retries < 0 ? "unlimited" : job.max_retries],
     ["Cost", job.cost],
     ["Priority", job.priority],
+    ["Batch", job.batch_id && code(job.batch_id)],
     ["Redrive", job.request_withheld && isFinished(job) && "Not possible: its request was not stored."],
     ["Redrive of", jobLink(job.redrive_of)],
     ["Final URL", job.final_url],

@@ -10,7 +10,7 @@ import { fleetSwitch, inScope, scope } from "../scope.js";
 import { maskURLs } from "../secrets.js";
 import { filterOf } from "./bulk-dialog.js";
 import { bulkButtons } from "./job-actions.js";
-import { destination, isFinished, shortUser, statusBadge, statusCode } from "./job-summary.js";
+import { destination, shortUser, statusBadge, statusCode } from "./job-summary.js";
 import { reasonName } from "./wait-reasons.js";
 
 const pageSize = 50;
@@ -24,25 +24,16 @@ export const title = "Jobs";
 const restFactor = 30;
 const minRestMS = 1500;
 
-let latestStats;
-
 export async function load({ parameters }) {
-  const [start, totals] = [Date.now(), currentTotals()];
+  const start = Date.now();
   const [found, health] = await Promise.all([search(parameters), get("health").catch(() => ({}))]); // a draining node responds with 503
   const took = Date.now() - start;
   const clustered = Boolean(health.cluster) || scope() === "fleet";
-  const followsTotals = !clustered && found.jobs.every(isFinished);
   const restUntil = Date.now() + Math.max(minRestMS, found.searched ? restFactor * took : 0);
-  return { ...found, clustered, totals: followsTotals && totals, restUntil };
+  return { ...found, clustered, restUntil };
 }
 
-export const isLive = ({ error, totals, restUntil }) => !error && Date.now() >= restUntil && !isBeingRead() && (!totals || totals !== currentTotals());
-
-/** Returns a text that changes when any job does, or undefined for a user token, which cannot read the totals. */
-function currentTotals() {
-  const s = latestStats;
-  return s?.started_at && JSON.stringify({ ...s, time: 0 });
-}
+export const isLive = ({ error, restUntil }) => !error && Date.now() >= restUntil && !isBeingRead();
 
 /** Rows must not move away under the mouse or a selection. */
 const isBeingRead = () => (matchMedia("(hover: hover)").matches && document.querySelector("tbody:hover") !== null) || !getSelection().isCollapsed;
@@ -74,9 +65,9 @@ async function search(parameters) {
 }
 
 export function view(data, { parameters, stats }) {
-  latestStats = stats;
   const local = data.clustered ? "on all nodes" : "on this node";
-  const where = data.left_out || data.scope === "fleet" ? inScope(data.scope) : local;
+  const whose = stats.started_at ? "" : "of this token's user "; // a user token cannot read the totals
+  const where = whose + (data.left_out || data.scope === "fleet" ? inScope(data.scope) : local);
   return [
     heading(title, `The jobs and calls ${where}, newest first. ${isBeingRead() ? "Updates are paused." : "The list updates itself."}`,
       fleetSwitch(data),
@@ -90,11 +81,14 @@ export function view(data, { parameters, stats }) {
       field("Key starts with", { name: "key_prefix", value: parameters.key_prefix, placeholder: "idempotency key" }),
       field("Order key", { name: "order_key", value: parameters.order_key ?? "" }),
       field("Reason starts with", { name: "reason", value: parameters.reason, placeholder: "such as cancelled" }),
+      field("Response", { name: "response_status", value: parameters.response_status, placeholder: "401 or 5xx" }),
       field("Took at least", { name: "min_seconds", type: "number", min: 0, step: "any", value: parameters.min_seconds ?? "", placeholder: "seconds" }),
       choice("Status", "status", ["queued", "completed", "failed"], parameters.status, { queued: "waiting or running" }),
       choice("Webhook", "webhook", ["none", "pending", "delivered", "rejected", "failed", "skipped"], parameters.webhook),
       (parameters.receiver || parameters.webhook)
         && field("Receiver", { name: "receiver", value: parameters.receiver })),
+    parameters.min_seconds > 0 && note("To act on many jobs, clear “Took at least”. The node cannot filter by it."),
+    /^\s|\s$/.test(parameters.user_id ?? "") && note("The user ID starts or ends with a space."),
     results(data, parameters, stats.time),
   ];
 }
@@ -141,6 +135,7 @@ function request(job) {
 
 const waited = ({ progress: p }) => (p ? [elapsed(p.wait_ms), note(p.wait_reason && reasonName(p.wait_reason))] : muted("–"));
 
+const rerunNote = (job) => (job.redriven_as ? "redriven" : job.redrive_of && "a rerun");
 const response = (job) => (job.response_status ? statusCode(job.response_status) : muted("–"));
 const took = ({ progress }) => (progress ? elapsed(progress.elapsed_ms) : muted("–"));
 const webhookBadge = ({ webhook }) => (webhook.state === "none" ? muted("–") : badge(webhook.state));
@@ -150,7 +145,7 @@ const columns = (now, jobs) => [
   { label: "Request", kind: "wide", cell: request },
   { label: "User", cell: (job) => h("span", { title: job.user_id }, clip(shortUser(job.user_id))) },
   jobs.some((job) => job.region) && { label: "Region", kind: "short", cell: (job) => job.region },
-  { label: "Status", kind: "short", cell: statusBadge },
+  { label: "Status", kind: "short", cell: (job) => [statusBadge(job), note(rerunNote(job))] },
   { label: "Response", kind: "short optional", cell: response },
   { label: "Duration", kind: "number optional", cell: took },
   { label: "Waited", kind: "number", cell: waited },

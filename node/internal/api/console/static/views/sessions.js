@@ -49,7 +49,7 @@ export function sessionList({ sessions, cursor, unreachable, loadedAt, error }, 
     return [warning, empty("No sessions", "Open one, and then refresh this list.", "aquifer ws connect --upstream ws://localhost:9000")];
   }
   const pageLink = (label, to) => h("a", { class: "button", href: href("websockets", { cursor: to }) }, label);
-  const footer = h("div", { class: "heading" }, plural(sessions.length, "session") + (cursor || parameters.cursor ? " on this page" : ""),
+  const footer = h("div", { class: "heading" }, plural(sessions.length, "session") + (cursor || parameters.cursor ? " on this page. Other pages may have newer ones." : ""),
     actions(parameters.cursor && pageLink("First page"), cursor && pageLink("More", cursor)));
   const shown = columns(now).filter(({ label }) => label !== "Node" || sessions.some((session) => session.node));
   return [warning, card({ title: "Sessions", aside: muted(`As of ${time(loadedAt)}`), footer }, table(shown, sessions, rowKey))];

@@ -68,7 +68,7 @@ function content({ payload, payload_base64: base64, message_id: id, caused_by: c
   const rest = text?.length - maxPayloadCharacters;
   return [
     text && h("code", { class: "payload" }, visible(text.slice(0, maxPayloadCharacters))),
-    note(visible([rest > 0 && `${plural(rest, "more character")} in the export`, id, cause && `caused by ${cause}`].filter(Boolean).join(" · "))),
+    note(visible([rest > 0 && `${plural(rest, "more character")} in aquifer ws export`, id, cause && `caused by ${cause}`].filter(Boolean).join(" · "))),
   ];
 }
 

@@ -1,14 +1,11 @@
 // The dialogs that redeliver and drop webhooks, for one job or by filter.
 
-import { openDialog } from "../actions.js";
 import { post } from "../api.js";
 import { field } from "../components.js";
-import { h } from "../dom.js";
+import { jobButton } from "./job-summary.js";
 
 const redeliverText = "The node sends the stored result, and runs no job again. A pending webhook skips its backoff.";
 const dropText = "A dropped webhook becomes failed, and can be redelivered until its job expires.";
-
-const button = (dialog) => h("button", { class: dialog.danger && "danger", onclick: () => openDialog({ ...dialog, fields: dialog.fields?.() }) }, dialog.submit);
 
 const headerField = () => field("New header", { name: "header", placeholder: "Authorization: Bearer …", pattern: "[^:]+:.*", title: "NAME: VALUE", autocomplete: "off" });
 
@@ -19,13 +16,14 @@ function headerChanges(header) {
 
 const isUndelivered = (state) => ["pending", "failed", "rejected"].includes(state);
 
-export function webhookButtons({ job_id: id, webhook: { state } }) {
+export function webhookButtons(job) {
+  const { job_id: id, webhook: { state } } = job;
   return [
-    isUndelivered(state) && button({
+    isUndelivered(state) && jobButton(job, {
       title: "Send this webhook now?", text: redeliverText, submit: "Redeliver webhook", fields: headerField,
       action: ({ header }) => post(`jobs/${id}/webhook/redrive`, headerChanges(header)).then(() => "Queued the webhook."),
     }),
-    state === "pending" && button({
+    state === "pending" && jobButton(job, {
       title: "Drop this webhook?", text: dropText, submit: "Drop webhook", danger: true,
       action: () => post(`jobs/${id}/webhook/cancel`).then(() => "Dropped the webhook."),
     }),
