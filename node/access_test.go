@@ -93,7 +93,7 @@ var endpoints = []struct {
 	// Without a user_id, these cover all users.
 	{usersAndOperators, []string{
 		"GET /jobs", "POST /jobs/cancel", "POST /jobs/redrive", "POST /webhooks/redrive", "GET /routes",
-		"GET /usage", "GET /users", "GET /batches", "GET /batches/{id}", "GET /batches/{id}/results",
+		"GET /usage", "GET /users", "GET /users/timeline", "GET /batches", "GET /batches/{id}", "GET /batches/{id}/results",
 		"POST /batches/{id}/cancel", "DELETE /batches/{id}", "GET /files", "DELETE /files/{id}",
 		"GET /websocket/sessions", "GET /websocket/transcript", "DELETE /jobs",
 	}},

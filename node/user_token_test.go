@@ -74,6 +74,7 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 		"GET /results":              {"GET /results?user_id=bob&idempotent_key=k", "", 403, otherUser},
 		"GET /results/call":         {"GET /results/call", "", 403, otherUser},
 		"GET /users":                {"GET /users?user_id=bob", "", 403, otherUser},
+		"GET /users/timeline":       {"GET /users/timeline?user_id=bob", "", 403, otherUser},
 		"GET /usage":                {"GET /usage?user_id=bob", "", 403, otherUser},
 		"GET /routes":               {"GET /routes?user_id=bob", "", 403, otherUser},
 		"GET /cluster/owner":        {"GET /cluster/owner?user_id=bob", "", 403, otherUser},

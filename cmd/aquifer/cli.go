@@ -30,6 +30,7 @@ type commands struct {
 	WS wsCommand `cmd:"" group:"WebSockets:" name:"ws" help:"Talk to a WebSocket backend through a node."`
 
 	Token tokenCommand `cmd:"" group:"Users:" help:"Add, list and remove the tokens in a node's token files."`
+	Who   userCommand  `cmd:"" group:"Users:" name:"user" help:"Show one user's jobs, calls, sessions, usage and limits in the fleet."`
 	Usage usageCommand `cmd:"" group:"Users:" help:"Show the calls and tokens of each user, by day, route and model."`
 
 	State statusCommand  `cmd:"" group:"Operation:" name:"status" help:"Show what a region is doing: its jobs, busy targets and routes."`

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -44,6 +45,7 @@ type testNode struct {
 	settings []string // for a restart
 	keys     atomic.Int64
 	down     *atomic.Bool // makes the test server respond with 502
+	hold     *sync.Mutex  // delays the responses to /unauthorized
 }
 
 // startNode runs a node until the test ends. In env, SELF stands for the node's URL.
@@ -103,8 +105,12 @@ func eventually(t *testing.T, try func() error) {
 
 func startNodeAt(t *testing.T, listener net.Listener, env ...string) *testNode {
 	t.Helper()
-	down := new(atomic.Bool)
+	down, hold := new(atomic.Bool), new(sync.Mutex)
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/unauthorized" {
+			hold.Lock()
+			defer hold.Unlock()
+		}
 		if down.Load() {
 			w.WriteHeader(http.StatusBadGateway)
 			return
@@ -148,7 +154,7 @@ func startNodeAt(t *testing.T, listener net.Listener, env ...string) *testNode {
 	case <-done:
 		t.Fatal("the node did not start")
 	}
-	return &testNode{t: t, url: url, client: n.Client(), stop: stop, settings: settings, down: down}
+	return &testNode{t: t, url: url, client: n.Client(), stop: stop, settings: settings, down: down, hold: hold}
 }
 
 func serveTarget(w http.ResponseWriter, r *http.Request) {

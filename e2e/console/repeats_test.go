@@ -84,6 +84,7 @@ func TestNodesThatReturnCauseNoRepeatAndNoUncountedChange(t *testing.T) {
 func TestWebhooksThatAreRejectedAgainReturnToTheListAndAreCountedAgain(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
+	t.Cleanup(func() { n.hold.TryLock(); n.hold.Unlock() })
 	rejected := client.Submission{UserID: "ada", URL: "http://api.example.com/", WebhookURL: "http://app.example.com/unauthorized"}
 	early := n.submit(1, rejected)
 	n.awaitCount(client.Query{Webhook: job.WebhookRejected}, 1)
@@ -91,16 +92,16 @@ func TestWebhooksThatAreRejectedAgainReturnToTheListAndAreCountedAgain(t *testin
 	n.awaitCount(client.Query{Webhook: job.WebhookRejected}, 3)
 	p := openConsole(n, "#/jobs?webhook=rejected")
 	p.see("3 jobs")
-	n.expect("POST", "/targets/app.example.com/pause", "paused")
+	n.hold.Lock()
 	p.act("Redeliver webhooks", "This affects 3 webhooks")
 	p.confirm("3 webhooks queued", "No job matches")
-	n.expect("POST", "/targets/app.example.com/resume", "running")
+	n.hold.Unlock()
 	p.see("3 jobs")
 
-	n.expect("POST", "/targets/app.example.com/pause", "paused")
+	n.hold.Lock()
 	n.expect("POST", "/jobs/"+early+"/webhook/redrive", "pending")
 	p.act("Redeliver webhooks", "This affects 2 webhooks")
-	n.expect("POST", "/targets/app.example.com/resume", "running")
+	n.hold.Unlock()
 	n.awaitCount(client.Query{Webhook: job.WebhookRejected}, 3)
 	p.confirm("This affects 3 webhooks", "More webhooks match now")
 }
@@ -113,7 +114,7 @@ func TestARedriveWhoseResponseIsLostRunsOnce(t *testing.T) {
 	p := openConsole(n, "#/jobs/"+id)
 	p.press("#view .heading button")
 	p.loseNextResponse()
-	p.confirm("the outcome is unknown", "Redriven as")
+	p.confirm("The outcome is unknown", "Redriven as")
 	p.confirm("The job was redriven before", "Redrive of")
 	n.awaitCount(client.Query{}, 2)
 
@@ -133,7 +134,7 @@ func TestACancellationWhoseResponseIsLostCanBeUndoneWithItsTimes(t *testing.T) {
 	p := openConsole(n, "#/jobs")
 	p.act("Cancel jobs", "This affects 5 jobs")
 	p.loseNextResponse()
-	if p.confirm("the outcome is unknown"); strings.Contains(p.text(), "0 jobs cancelled") {
+	if p.confirm("The outcome is unknown"); strings.Contains(p.text(), "0 jobs cancelled") {
 		t.Errorf("the dialog claims that nothing was cancelled: %s", p.text())
 	}
 	p.visit("#/jobs?reason=cancelled")

@@ -97,6 +97,9 @@ type Results interface {
 
 // Config holds the handler's dependencies and settings. A field is required unless its comment describes the zero value.
 type Config struct {
+	// Self serves all of the node's routes without the token check.
+	Self http.Handler
+
 	Intake Intake
 	Proxy  Proxy
 	Jobs   Jobs

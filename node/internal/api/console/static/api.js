@@ -27,13 +27,6 @@ export class APIError extends Error {
   }
 }
 
-/** A change whose response was lost, so the node may have made it. */
-export class UnknownOutcome extends APIError {
-  constructor() {
-    super(0, "no response has arrived, so the outcome is unknown.");
-  }
-}
-
 /** Returns "?name=value&…" for the parameters that have a value, or "" if none has. */
 export function query(parameters) {
   const text = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value)).toString();
@@ -67,13 +60,15 @@ async function request(method, path, body, format = "json", limitMS = timeoutMS)
   try {
     response = await fetch(apiURL(path), { method, headers: tokenHeader(), body, cache: "no-store", signal });
   } catch {
-    throw method === "GET" ? new APIError(0, "the node did not respond") : new UnknownOutcome();
+    throw new APIError(0, "the node did not respond");
   }
   latestDate = response.headers.get("Date");
   const data = await response[response.ok ? format : "json"]().catch(() => null); // a proxy's error page is not JSON
   if (response.ok && data) return data;
-  if (method !== "GET" && (response.ok || (response.status >= 500 && !data?.error))) throw new UnknownOutcome();
-  if (response.ok && format === "blob") throw new APIError(0, "the response was cut off");
+  if (response.ok && (format === "blob" || method !== "GET")) throw new APIError(0, "the response was cut off");
+  if (method !== "GET" && response.status >= 500 && !data?.error) { // the node may have acted
+    throw new APIError(0, `a proxy has responded with status ${response.status}`);
+  }
   const retryMS = 1000 * (Number(response.headers.get("Retry-After")) || 1);
   throw new APIError(response.status, data?.error ?? `unexpected response with status ${response.status}`, retryMS);
 }

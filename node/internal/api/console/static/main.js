@@ -22,11 +22,12 @@ import { signIn } from "./views/sign-in.js";
 import * as targets from "./views/targets.js";
 import * as traffic from "./views/traffic.js";
 import * as transcript from "./views/transcript.js";
+import * as user from "./views/user.js";
 import * as users from "./views/users.js";
 import * as websockets from "./views/websockets.js";
 
 const pollMS = 1000;
-const pages = new Map(Object.entries({ "": overview, traffic, routes, users, targets, jobs, batches, pools, cluster, regions, websockets }));
+const pages = new Map(Object.entries({ "": overview, traffic, routes, user, users, targets, jobs, batches, pools, cluster, regions, websockets }));
 const itemPages = new Map(Object.entries({ jobs: job, websockets: transcript }));
 const notFound = {
   title: "Not found",

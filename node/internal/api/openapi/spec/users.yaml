@@ -18,8 +18,45 @@ paths:
               schema: {$ref: "#/components/schemas/UserList"}
         "400": {$ref: "#/components/responses/Invalid"}
         default: {$ref: "#/components/responses/Error"}
+  /users/timeline:
+    get:
+      operationId: getUserTimeline
+      tags: [proxy]
+      summary: List one user's jobs, calls and sessions in the fleet, with usage and limits
+      description: Requires an admin token, or the user's own token.
+      parameters:
+        - {name: user_id, in: query, schema: {type: string, minLength: 1}, description: Required without a user token.}
+        - {name: before, in: query, schema: {type: integer, format: int64, minimum: 100000000000}, description: "Only earlier entries, in Unix milliseconds."}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 50}, description: The most jobs and calls on the page.}
+        - {name: cursor, in: query, schema: {type: string}, description: The `next_cursor` of the previous page.}
+      responses:
+        "200":
+          description: One page, newest first.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/UserTimeline"}
+        "400": {$ref: "#/components/responses/Invalid"}
+        default: {$ref: "#/components/responses/Error"}
 components:
   schemas:
+    UserTimeline:
+      type: object
+      required: [user_id, entries, usage, routes, missing]
+      properties:
+        user_id: {type: string}
+        entries:
+          type: array
+          items:
+            type: object
+            required: [at]
+            properties:
+              at: {type: integer, format: int64, description: "When the job was accepted or the session last active, in Unix milliseconds."}
+              job: {$ref: "#/components/schemas/Job"}
+              session: {$ref: "#/components/schemas/Session"}
+        usage: {type: array, items: {$ref: "#/components/schemas/UsageRow"}, description: The seven days up to the page's start.}
+        routes: {type: array, items: {$ref: "#/components/schemas/RouteUser"}, description: The current limits and unfinished calls.}
+        next_cursor: {type: string, description: Absent on the last page.}
+        missing: {type: array, items: {type: string}, description: "A sentence for each node, region or list that the page lacks."}
     UserList:
       type: object
       required: [users, missing_nodes]

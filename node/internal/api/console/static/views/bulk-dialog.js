@@ -1,7 +1,7 @@
 // The actions on all jobs or webhooks that a filter matches. Each counts them first, and then shows its progress.
 
 import { openDialog } from "../actions.js";
-import { get, nodeTime, postPage, UnknownOutcome } from "../api.js";
+import { get, nodeTime, postPage } from "../api.js";
 import { code, facts, meter } from "../components.js";
 import { h, render } from "../dom.js";
 import { ago, count, plural, time } from "../format.js";
@@ -93,9 +93,9 @@ async function changeJobs(dialog, { noun, verb, path, list }, { filter, body, to
       return done < total ? page : { ...page, next_cursor: undefined };
     });
   } catch (error) {
-    const unknown = error instanceof UnknownOutcome;
+    const unknown = error.status === 0;
     render(status, unknown ? `Between ${count(done)} and ${plural(total, noun)} were ${verb}.` : `${result()} ${where}.`);
-    error.message = unknown ? `Stopped: ${error.message} It is safe to repeat.` : `Stopped with ${result()}: ${error.message}`;
+    error.message = unknown ? `The outcome is unknown: ${error.message}. It is safe to repeat.` : `Stopped with ${result()}: ${error.message}`;
     throw error;
   }
   render(status, `${result()} ${where}.`);
@@ -123,7 +123,10 @@ export async function openBulkDialog(action, filter, where) {
   const apply = async (values) => {
     const confirmed = counted;
     const bounded = { ...filter, until: confirmed.until };
-    counted = await countJobs(dialog, bounded, status);
+    counted = await countJobs(dialog, bounded, status).catch((error) => {
+      render(status, describe(confirmed, noun, where));
+      throw new Error(`No ${noun} was ${verb}, because the second count failed: ${error.message}`);
+    });
     render(status, describe(counted, noun, where));
     if ([...counted.ids].some((id) => !confirmed.ids.has(id))) {
       throw new Error(`More ${noun}s match now, so none was ${verb}. Check the new count, and confirm again.`);

@@ -113,7 +113,7 @@ function request(job) {
   const { state, attempts, last_status: status, last_error: error } = job.webhook;
   return facts([
     ["Target", destination(job)],
-    ["User", link(href("jobs", { user_id: job.user_id }), job.user_id)],
+    ["User", link(href("user", { user_id: job.user_id }), job.user_id)],
     ["Idempotency key", !job.request_withheld && job.idempotent_key && code(job.idempotent_key)],
     ["Order key", job.order_key && link(href("jobs", { user_id: job.user_id, order_key: job.order_key }), code(job.order_key))],
     ["Accepted", time(job.created_at)],

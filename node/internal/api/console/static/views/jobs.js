@@ -127,23 +127,23 @@ function servedBy({ model, pool_id: pool, progress }) {
   return [model && `model ${model}`, pool && progress?.backend && `on ${maskURLs(progress.backend)}`].filter(Boolean).join(" ");
 }
 
-function request(job) {
+export function request(job) {
   const key = !job.request_withheld && job.idempotent_key && `key ${job.idempotent_key}`;
   const notes = [key, servedBy(job), job.reason && maskURLs(job.reason)].filter(Boolean);
   return [clip(destination(job)), notes.map((text) => clip(note(text)))];
 }
 
-const waited = ({ progress: p }) => (p ? [elapsed(p.wait_ms), note(p.wait_reason && reasonName(p.wait_reason))] : muted("–"));
+export const waited = ({ progress: p }) => (p ? [elapsed(p.wait_ms), note(p.wait_reason && reasonName(p.wait_reason))] : muted("–"));
 
 const rerunNote = (job) => (job.redriven_as ? "redriven" : job.redrive_of && "a rerun");
-const response = (job) => (job.response_status ? statusCode(job.response_status) : muted("–"));
-const took = ({ progress }) => (progress ? elapsed(progress.elapsed_ms) : muted("–"));
+export const response = (job) => (job.response_status ? statusCode(job.response_status) : muted("–"));
+export const took = ({ progress }) => (progress ? elapsed(progress.elapsed_ms) : muted("–"));
 const webhookBadge = ({ webhook }) => (webhook.state === "none" ? muted("–") : badge(webhook.state));
 
 const columns = (now, jobs) => [
   { label: "Job", kind: "short wide", cell: (job) => link(href(`jobs/${job.job_id}`), code(`…${job.job_id.slice(-10)}`)) },
   { label: "Request", kind: "wide", cell: request },
-  { label: "User", cell: (job) => h("span", { title: job.user_id }, clip(shortUser(job.user_id))) },
+  { label: "User", cell: (job) => h("a", { title: job.user_id, href: href("user", { user_id: job.user_id }) }, clip(shortUser(job.user_id))) },
   jobs.some((job) => job.region) && { label: "Region", kind: "short", cell: (job) => job.region },
   { label: "Status", kind: "short", cell: (job) => [statusBadge(job), note(rerunNote(job))] },
   { label: "Response", kind: "short optional", cell: response },

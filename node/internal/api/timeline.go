@@ -1,0 +1,168 @@
+package api
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// timelineDays is how many days of usage a page of a timeline has.
+const timelineDays = 7
+
+// timeline is the response to GET /users/timeline.
+type timeline struct {
+	UserID     string           `json:"user_id"`
+	Entries    []timelineEntry  `json:"entries"`
+	Usage      []jsontext.Value `json:"usage"`
+	Routes     []jsontext.Value `json:"routes"`
+	NextCursor string           `json:"next_cursor,omitempty"`
+	// Missing has a sentence for each node, region or list that the page lacks.
+	Missing []string `json:"missing"`
+}
+
+// timelineEntry is a job at its acceptance, or a session at its latest message.
+type timelineEntry struct {
+	At      int64          `json:"at"`
+	Job     *summary       `json:"job,omitzero"`
+	Session jsontext.Value `json:"session,omitzero"`
+}
+
+// userReport has the fields of GET /websocket/sessions, GET /usage and GET /users that a timeline takes.
+type userReport struct {
+	Sessions       []jsontext.Value `json:"sessions"`
+	Usage          []jsontext.Value `json:"usage"`
+	Users          []jsontext.Value `json:"users"`
+	NextCursor     string           `json:"next_cursor"`
+	Unreachable    []string         `json:"unreachable"`
+	MissingNodes   []string         `json:"missing_nodes"`
+	MissingRegions []string         `json:"missing_regions"`
+	Error          string           `json:"error"`
+}
+
+// timeline serves GET /users/timeline: one user's jobs, calls and sessions in the fleet, newest first.
+func (h *handler) timeline(w http.ResponseWriter, r *http.Request) int {
+	filter, err := h.timelineFilterOf(r)
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	user, end := filter.query.UserID, time.Now().Add(time.Hour) // another node's clock may be ahead
+	lastDay := time.Now().UTC()
+	if before := filter.query.Before; !before.IsZero() {
+		end = before.Time()
+		lastDay = end.UTC()
+	}
+	days := url.Values{
+		"from": {lastDay.AddDate(0, 0, 1-timelineDays).Format(time.DateOnly)}, "to": {lastDay.Format(time.DateOnly)},
+	}
+	var sessions, usage, routes userReport
+	var asking sync.WaitGroup
+	asking.Go(func() {
+		params := url.Values{"scope": {"fleet"}, "limit": {strconv.Itoa(maxLimit)}}
+		sessions = h.reportOn(r, user, "/websocket/sessions", params)
+	})
+	asking.Go(func() { usage = h.reportOn(r, user, "/usage", days) })
+	asking.Go(func() { routes = h.reportOn(r, user, "/users", url.Values{"scope": {"fleet"}}) })
+	found, err := h.selectJobs(r.Context(), filter)
+	if asking.Wait(); err != nil {
+		return h.fail(w, r, err)
+	}
+	t := timeline{UserID: user, Usage: usage.Usage, Routes: routes.Users, NextCursor: found.end().NextCursor}
+	t.Entries = timelineEntries(found, sessions.Sessions, end)
+	t.Missing = missingOf(found, sessions, usage, routes)
+	return writeJSON(w, http.StatusOK, t)
+}
+
+// timelineFilterOf returns the filter of a timeline's jobs. A job's ID starts with its time, so before is a cursor.
+func (h *handler) timelineFilterOf(r *http.Request) (jobFilter, error) {
+	params, err := paramsOf(r.URL.RawQuery, "user_id", "before", "limit", "cursor")
+	if err != nil {
+		return jobFilter{}, err
+	}
+	if !params.Has("user_id") {
+		return jobFilter{}, fault.New(fault.Invalid, "user_id is required")
+	}
+	before, err := timeParam(params, "before")
+	if err != nil {
+		return jobFilter{}, err
+	}
+	if params.Del("before"); before != 0 && params.Get("cursor") == "" {
+		var id job.ID
+		binary.BigEndian.PutUint64(id[:], uint64(min(before, time.Now().Add(time.Hour).UnixMilli()))<<16)
+		params.Set("cursor", cursorOf(id))
+	}
+	return h.filterOf(params, defaultLimit, fanout.Fleet)
+}
+
+// recordedResponse is a bufferedResponse that keeps its status.
+type recordedResponse struct {
+	bufferedResponse
+	status int
+}
+
+func (r *recordedResponse) WriteHeader(status int) { r.status = status }
+
+// reportOn gets one of this node's own reports for a user. A feature that is off has an empty report.
+func (h *handler) reportOn(r *http.Request, user, path string, params url.Values) (report userReport) {
+	params.Set("user_id", user)
+	get, got := withPath(r, path), &recordedResponse{bufferedResponse: bufferedResponse{header: make(http.Header)}}
+	get.URL.RawQuery = params.Encode()
+	get.Header = make(http.Header)
+	h.Self.ServeHTTP(got, get)
+	if got.status == http.StatusNotFound {
+		return userReport{}
+	}
+	if err := json.Unmarshal(got.Bytes(), &report); err != nil || report.Error != "" {
+		return userReport{Error: fmt.Sprintf("GET %s has failed: %s.", path, cmp.Or(report.Error, "no valid response"))}
+	}
+	return report
+}
+
+// timelineEntries merges a page of jobs with the sessions that were last active in its time, which ends before end.
+func timelineEntries(found selection, sessions []jsontext.Value, end time.Time) (entries []timelineEntry) {
+	for _, j := range found.jobs {
+		entries = append(entries, timelineEntry{At: j.summary.CreatedAt, Job: &j.summary})
+	}
+	for _, text := range sessions {
+		var s struct {
+			At int64 `json:"updated_at"`
+		}
+		if json.Unmarshal(text, &s) == nil && s.At < end.UnixMilli() && s.At >= found.next.Time().UnixMilli() {
+			entries = append(entries, timelineEntry{At: s.At, Session: text})
+		}
+	}
+	slices.SortStableFunc(entries, func(a, b timelineEntry) int { return cmp.Compare(b.At, a.At) })
+	return entries
+}
+
+func missingOf(found selection, reports ...userReport) (missing []string) {
+	silent := slices.Clone(found.leftOut)
+	for _, n := range found.skipped {
+		silent = append(silent, n.NodeID)
+	}
+	for _, report := range reports {
+		silent = slices.Concat(silent, report.Unreachable, report.MissingNodes, regionNames(report.MissingRegions))
+		if report.Error != "" {
+			missing = append(missing, report.Error)
+		}
+		if report.NextCursor != "" {
+			missing = append(missing, fmt.Sprintf("Only %d of the user's sessions were read.", len(report.Sessions)))
+		}
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(silent))) {
+		missing = append(missing, "Not reached: "+name+".")
+	}
+	return missing
+}
