@@ -77,18 +77,18 @@ func TestDelayedJobsAreOutsideTheBacklogAndPacedWhenDue(t *testing.T) {
 
 func TestDelayedJobIsDeduplicatedCancelledAndRedriven(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		sub := s.Submission(fixture.DelayedBy(job.MaxDelayMS * time.Millisecond))
+		due := time.Now().Add(30 * time.Second)
+		sub := s.Submission(fixture.DelayedBy(30 * time.Second))
 		first, err := s.Node.Client().Submit(t.Context(), sub)
 		if again, _ := s.Node.Client().Submit(t.Context(), sub); err != nil || !again.Duplicate || again.JobID != first.JobID {
 			t.Fatalf("submitted %+v, %v, and then %+v", first, err, again)
 		}
 		cancel(s, first.JobID)
 		wantCancelled(s, first.JobID, "failed 0")
-		now := time.Now()
 		if _, err := s.Node.Client().Redrive(t.Context(), first.JobID); err != nil {
 			t.Fatal(err)
 		}
-		wantFirstRequestAt(s, now)
+		wantFirstRequestAt(s, due)
 	})
 }
 

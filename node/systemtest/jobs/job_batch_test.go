@@ -194,7 +194,7 @@ func TestRedriveByFilter(t *testing.T) {
 		}
 		early, bob, elsewhere, rest := failed(), failed(fixture.User("bob")), failed(fixture.To(other.URL("/"))), failed()
 		boundary := time.UnixMilli(s.Get(bob).CreatedAt)
-		cancelled := cancel(s, s.Submit(fixture.DelayedBy(time.Hour))).JobID
+		cancelled := cancel(s, s.Submit(fixture.DelayedBy(30*time.Second))).JobID
 		<-time.After(time.Minute)
 		s.Target.Reply(nodetest.Status(200))
 		other.Reply(nodetest.Status(200))

@@ -82,6 +82,10 @@ func TestRedriveSurvivesAPowerCutByDefault(t *testing.T) {
 				t.Fatal(err)
 			}
 			cutPower(t, s.Node, again.JobID)
+			if repeat, err := s.Node.Client().Redrive(t.Context(), id); err != nil || repeat.JobID != again.JobID {
+				t.Errorf("a repeat got %+v, %v, want the rerun %s", repeat, err, again.JobID)
+			}
+			s.Node.KeepsWork = true
 		}
 	})
 }

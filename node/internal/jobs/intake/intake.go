@@ -101,6 +101,8 @@ type Config struct {
 	ReserveOrder func(ctx context.Context, j *job.Job) (parked bool, done func(stored bool), err error)
 	// Record is store.Transitions.Record. If it is nil, Redrive does not set State.RedrivenAs.
 	Record func(ctx context.Context, id job.ID, next job.State) error
+	// Sync is store.Store.Sync. If it is nil, a power cut may lose State.RedrivenAs.
+	Sync func(ctx context.Context) error
 	// Region is the shared idempotency store, which knows the keys of other nodes. If it is nil, only this node's keys are
 	// checked.
 	Region Region

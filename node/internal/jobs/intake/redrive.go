@@ -56,6 +56,9 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 	if err == nil && in.Record != nil {
 		// The new job runs even if this write fails. The only effect is that a repeated redrive may rerun the old job once more.
 		_ = in.Record(context.WithoutCancel(ctx), id, old.State.Redriven(got.ID))
+		if in.Sync != nil && got.Durability != store.Flush { // the mark must last as long as the new job
+			_ = in.Sync(context.WithoutCancel(ctx))
+		}
 	}
 	return got, err
 }

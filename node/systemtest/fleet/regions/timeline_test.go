@@ -2,6 +2,7 @@ package regions_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,7 +33,7 @@ func TestTimelineHasOneUsersJobsAndSessionsOfAllRegionsInOrder(t *testing.T) {
 				if e.Job != nil {
 					names = append(names, e.Job.IdempotentKey)
 				} else {
-					names = append(names, e.Session.SessionID)
+					names = append(names, strings.TrimPrefix(e.Session.SessionID, "user:ada:"))
 				}
 			}
 			if text := fmt.Sprint(names, got.Missing); err != nil || text != want {

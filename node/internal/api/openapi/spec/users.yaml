@@ -24,6 +24,7 @@ paths:
       tags: [proxy]
       summary: List one user's jobs, calls and sessions in the fleet, with usage and limits
       description: Requires an admin token, or the user's own token.
+      security: [{bearerToken: [admin]}, {headerToken: [admin]}]
       parameters:
         - {name: user_id, in: query, schema: {type: string, minLength: 1}, description: Required without a user token.}
         - {name: before, in: query, schema: {type: integer, format: int64, minimum: 100000000000}, description: "Only earlier entries, in Unix milliseconds."}
