@@ -79,10 +79,11 @@ func (h *handler) timeline(w http.ResponseWriter, r *http.Request) int {
 	if asking.Wait(); err != nil {
 		return h.fail(w, r, err)
 	}
-	t := timeline{UserID: user, Usage: usage.Usage, Routes: routes.Users, NextCursor: found.end().NextCursor}
-	t.Entries = timelineEntries(found, sessions.Sessions, end)
-	t.Missing = missingOf(found, sessions, usage, routes)
-	return writeJSON(w, http.StatusOK, t)
+	return writeJSON(w, http.StatusOK, timeline{
+		UserID: user, Entries: timelineEntries(found, sessions.Sessions, end), NextCursor: found.end().NextCursor,
+		Usage: append([]jsontext.Value{}, usage.Usage...), Routes: append([]jsontext.Value{}, routes.Users...),
+		Missing: missingOf(found, sessions, usage, routes),
+	})
 }
 
 // timelineFilterOf returns the filter of a timeline's jobs. A job's ID starts with its time, so before is a cursor.
@@ -131,7 +132,8 @@ func (h *handler) reportOn(r *http.Request, user, path string, params url.Values
 }
 
 // timelineEntries merges a page of jobs with the sessions that were last active in its time, which ends before end.
-func timelineEntries(found selection, sessions []jsontext.Value, end time.Time) (entries []timelineEntry) {
+func timelineEntries(found selection, sessions []jsontext.Value, end time.Time) []timelineEntry {
+	entries := []timelineEntry{}
 	for _, j := range found.jobs {
 		entries = append(entries, timelineEntry{At: j.summary.CreatedAt, Job: &j.summary})
 	}
@@ -147,7 +149,8 @@ func timelineEntries(found selection, sessions []jsontext.Value, end time.Time) 
 	return entries
 }
 
-func missingOf(found selection, reports ...userReport) (missing []string) {
+func missingOf(found selection, reports ...userReport) []string {
+	missing := []string{}
 	silent := slices.Clone(found.leftOut)
 	for _, n := range found.skipped {
 		silent = append(silent, n.NodeID)

@@ -141,5 +141,8 @@ func TestListAndRedriveCoverTheClusterByDefault(t *testing.T) {
 		if err != nil || len(page.Redriven) != jobs {
 			t.Errorf("%d jobs were redriven, want %d: %v", len(page.Redriven), jobs, err)
 		}
+		for _, n := range r.Nodes {
+			n.KeepsWork = true // the reruns keep their delay
+		}
 	})
 }

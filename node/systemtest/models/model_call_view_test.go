@@ -30,7 +30,7 @@ func TestPeersCopyOfACallKeepsItsModelAndCountsWhenRedriven(t *testing.T) {
 		id := s.send("app", teamPath, teamCall, "Idempotency-Key", "k").Want(t, http.StatusOK, "").ID()
 		restartEach(nodes)
 		for _, s.Node = range nodes {
-			s.As("admin", "POST", "/jobs/"+id+"/redrive", "").Want(t, http.StatusCreated, "")
+			s.As("admin", "POST", "/jobs/"+id+"/redrive?again=true", "").Want(t, http.StatusCreated, "")
 		}
 		s.Until(10*time.Minute, "the redriven calls", func() bool { return s.executed.Load() == 4 })
 		time.Sleep(time.Minute)

@@ -189,7 +189,7 @@ func TestRedriveOfAPeersCopyCountsForItsUser(t *testing.T) {
 		id := s.send("bob", teamPath, teamCall, "Idempotency-Key", "k").Want(t, http.StatusOK, "").ID()
 		restartEach(nodes)
 		for _, s.Node = range nodes {
-			s.send("bob", "/jobs/"+id+"/redrive", "").Want(t, http.StatusCreated, "")
+			s.send("bob", "/jobs/"+id+"/redrive?again=true", "").Want(t, http.StatusCreated, "")
 		}
 		time.Sleep(10 * time.Second)
 		if got := s.executed.Load(); got != 1 {
