@@ -43,6 +43,7 @@ type Job struct {
 	Route           string `json:"route,omitzero"`            // the route through which the call arrived
 	Model           string `json:"model,omitzero"`            // the model that such a call names
 	BatchID         string `json:"batch_id,omitzero"`         // the batch whose line the job runs
+	Region          string `json:"region,omitzero"`           // of the node that has the job; only in lists
 	RequestWithheld bool   `json:"request_withheld,omitzero"` // the request was not stored, so the job cannot be redriven
 
 	RetriesFromTarget bool   `json:"retries_from_target,omitzero"` // MaxRetries is set in the target's entry, not by the job
