@@ -108,10 +108,14 @@ func (d redriveRequest) repeat(h *handler, w http.ResponseWriter, r *http.Reques
 	}
 	if !d.changes.Empty() {
 		o := jobOutcome{bufferedResponse: &bufferedResponse{header: make(http.Header)}}
-		if o.status = h.withSecondLookup(d.compare)(o, own); o.status >= http.StatusInternalServerError {
-			return o.relay(w)
-		} else if o.status != http.StatusOK {
+		switch o.status = h.withSecondLookup(d.compare)(o, own); o.status {
+		case http.StatusOK:
+		case http.StatusConflict:
 			return conflict("with other headers")
+		case http.StatusNotFound: // from v0.12.0
+			return conflict("whose node cannot compare its headers")
+		default:
+			return o.relay(w)
 		}
 	}
 	got := receipt{JobID: rerun, Status: found.Status, Duplicate: true, RedriveOf: r.PathValue("id")}
