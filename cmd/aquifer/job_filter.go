@@ -1,13 +1,13 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
 	"maps"
 	"net"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -123,11 +123,10 @@ func printAll[T any](stderr io.Writer, noun, verb string, results iter.Seq2[T, e
 
 // responseLost reports whether a request may have reached the node, but has got no response from it.
 func responseLost(err error) bool {
-	if network, ok := errors.AsType[*net.OpError](err); ok && network.Op == "dial" {
-		return false
+	if network, ok := errors.AsType[*net.OpError](err); ok {
+		return network.Op != "dial"
 	}
-	_, lost := errors.AsType[*url.Error](err)
-	return lost || errors.Is(err, io.ErrUnexpectedEOF)
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // explainFilter is explain for a command with a filter.
