@@ -99,7 +99,7 @@ const inAndOut = (used) => `${compact(used.input_tokens)}\u00a0in, ${compact(use
 const userName = ({ id }) => h("span", { class: "clip", title: id }, shortUser(id));
 
 const columns = (share) => [
-  { label: "User", kind: "wide", cell: (u) => link(href("jobs", { user_id: u.id }), userName(u)) },
+  { label: "User", kind: "wide", cell: (u) => link(href("user", { user_id: u.id }), userName(u)) },
   share && { label: "Share", kind: "short", cell: (u) => [meter(share(u), 1), percent(share(u))] },
   { label: "Tokens", kind: "number", cell: tokens },
   { label: "Backend time", kind: "number", cell: (u) => backendTime(u, share) },
