@@ -36,7 +36,9 @@ def test_redrive_replaces_a_header(client: aquifer.Client, job: aquifer.Submissi
     old = client.wait(client.submit(**job)["job_id"])["job_id"]
     (new,) = client.redrive_jobs(user_id=job["user_id"], response_status=401, headers={"X-Version": "2"})
     assert (new["redrive_of"], client.wait(new["job_id"])["headers"]) == (old, {"X-Version": "2"})
-    assert client.wait(client.redrive(old, headers={"X-Version": "3"})["job_id"])["headers"] == {"X-Version": "3"}
+    assert client.redrive(old)["job_id"] == new["job_id"]
+    third = client.redrive(old, headers={"X-Version": "3"}, again=True)
+    assert client.wait(third["job_id"])["headers"] == {"X-Version": "3"}
 
 
 def test_job_waits_for_its_order_key(client: aquifer.Client, job: aquifer.Submission) -> None:

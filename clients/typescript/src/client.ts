@@ -127,9 +127,14 @@ export class Client {
     return (await this.#send("POST", `${jobPath(id)}/cancel`, options)).json();
   }
 
-  /** Runs a finished job again as a new job. */
-  async redrive(id: string, changes?: HeaderChanges, options: CallOptions = {}): Promise<Receipt> {
-    return (await this.#send("POST", `${jobPath(id)}/redrive`, options, changes)).json();
+  /** Runs a finished job again as a new job. A repeat returns the same job as a duplicate, unless `again` is set. */
+  async redrive(
+    id: string,
+    changes?: HeaderChanges,
+    options: CallOptions & { again?: boolean } = {},
+  ): Promise<Receipt> {
+    const path = `${jobPath(id)}/redrive${options.again ? "?again=true" : ""}`;
+    return (await this.#send("POST", path, options, changes)).json();
   }
 
   /** Deletes a finished job with its result, and frees its idempotency key. One with work left gives status 409. */

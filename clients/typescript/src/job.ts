@@ -110,6 +110,7 @@ export interface Job {
   reason?: string;
   redrive_of?: string;
   redriven_as?: string;
+  batch_id?: string;
   /** `max_retries` is set in the target's entry, not by the job. */
   retries_from_target?: boolean;
   /** The URL that gave the result, if the node followed a redirect. */

@@ -49,7 +49,8 @@ test("a redrive replaces a header", async () => {
   response.end();
   assert.equal(request.headers.authorization, "new");
 
-  await client.redrive(job_id, { headers: { Authorization: "newer" } });
+  assert.equal((await client.redrive(job_id)).job_id, receipt?.job_id);
+  await client.redrive(job_id, { headers: { Authorization: "newer" } }, { again: true });
   assert.equal((await target.next()).request.headers.authorization, "newer");
 });
 

@@ -55,7 +55,7 @@ var waysIn = []struct {
 		s.send(user, "/jobs", s.job(toTarget, body))
 	}},
 	{"redrive", "app", func(s *teamStage, user, body string) {
-		id := fixture.FirstJobID.FindString(s.send("app", "/jobs", s.job(toAlias+`,"delay_ms":60000`, body)).Wait().Body)
+		id := fixture.FirstJobID.FindString(s.send("app", "/jobs", s.job(toAlias+`,"delay_ms":500`, body)).Wait().Body)
 		s.operate("/jobs/" + id + "/cancel")
 		s.send(user, "/jobs/"+id+"/redrive", "")
 	}},

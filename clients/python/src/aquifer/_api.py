@@ -70,8 +70,9 @@ class API:
         url = f"{self._base}/jobs/{quote(checked_id(job_id), safe='')}{suffix}"
         return self._http.build_request(method, url, json=body, headers=self._headers)
 
-    def redrive(self, job_id: str, headers: Headers, webhook_headers: Headers) -> httpx2.Request:
-        return self.job("POST", job_id, "/redrive", _header_changes(headers, webhook_headers))
+    def redrive(self, job_id: str, headers: Headers, webhook_headers: Headers, again: bool) -> httpx2.Request:
+        suffix = "/redrive?again=true" if again else "/redrive"
+        return self.job("POST", job_id, suffix, _header_changes(headers, webhook_headers))
 
     def list_jobs(self, where: JobFilter) -> Pages[Job]:
         return Pages(self._filtered("GET", "/jobs", where), "jobs", self.patience)

@@ -75,9 +75,11 @@ class Client:
         """End an unfinished job and return it. A job that has finished in another way gives status 409."""
         return decode_job(self._sender.send(self._api.job("POST", job_id, "/cancel")))
 
-    def redrive(self, job_id: str, *, headers: Headers = None, webhook_headers: Headers = None) -> Receipt:
+    def redrive(
+        self, job_id: str, *, headers: Headers = None, webhook_headers: Headers = None, again: bool = False
+    ) -> Receipt:
         """Run a finished job again as a new job. The given headers replace those of the same names."""
-        return decode_receipt(self._sender.send(self._api.redrive(job_id, headers, webhook_headers)))
+        return decode_receipt(self._sender.send(self._api.redrive(job_id, headers, webhook_headers, again)))
 
     def delete(self, job_id: str) -> None:
         """Delete a finished job with its result, and free its idempotency key. One with work left gives status 409."""
@@ -220,9 +222,11 @@ class AsyncClient:
         """See Client.cancel."""
         return decode_job(await self._sender.send(self._api.job("POST", job_id, "/cancel")))
 
-    async def redrive(self, job_id: str, *, headers: Headers = None, webhook_headers: Headers = None) -> Receipt:
+    async def redrive(
+        self, job_id: str, *, headers: Headers = None, webhook_headers: Headers = None, again: bool = False
+    ) -> Receipt:
         """See Client.redrive."""
-        return decode_receipt(await self._sender.send(self._api.redrive(job_id, headers, webhook_headers)))
+        return decode_receipt(await self._sender.send(self._api.redrive(job_id, headers, webhook_headers, again)))
 
     async def delete(self, job_id: str) -> None:
         """See Client.delete."""

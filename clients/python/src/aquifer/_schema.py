@@ -149,6 +149,7 @@ class Job(TypedDict):
     reason: NotRequired[str]
     redrive_of: NotRequired[str]
     redriven_as: NotRequired[str]
+    batch_id: NotRequired[str]
     retries_from_target: NotRequired[bool]
     final_url: NotRequired[str]
     route: NotRequired[str]
