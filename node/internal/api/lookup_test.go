@@ -44,11 +44,11 @@ func TestJobHandedOffDuringLookupIsFound(t *testing.T) {
 	ended.State, _ = ended.State.Begin(1)
 	ended.State, _ = ended.State.Finish(job.End{Status: job.Completed, At: 2, Keep: 1000, Last: &job.Attempt{Number: 1}, Result: &job.Result{Status: 200}})
 	for call, here := range map[string]int{
-		"GET /jobs/" + ended.Job.ID.String():                       200,
-		"GET /jobs/" + ended.Job.ID.String() + "/stream":           200,
-		"POST /jobs/" + ended.Job.ID.String() + "/redrive":         201,
-		"POST /jobs/" + ended.Job.ID.String() + "/webhook/redrive": 202,
-		"GET /results?user_id=u&idempotent_key=k":                  200,
+		"GET /jobs/" + ended.Job.ID.String():                          200,
+		"GET /jobs/" + ended.Job.ID.String() + "/stream":              200,
+		"POST /jobs/" + ended.Job.ID.String() + "/redrive?again=true": 201,
+		"POST /jobs/" + ended.Job.ID.String() + "/webhook/redrive":    202,
+		"GET /results?user_id=u&idempotent_key=k":                     200,
 	} {
 		for where, c := range map[string]struct {
 			comes  bool // the job moves to this node during the first query
