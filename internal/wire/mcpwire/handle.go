@@ -67,7 +67,7 @@ type memberScanner struct {
 func (s *memberScanner) Write(p []byte) (int, error) {
 	rest := p
 	if len(s.pending) > 0 {
-		rest = append(s.pending, p...) //nolint:gocritic // the unfinished end is copied back below
+		rest = append(s.pending, p...) // the unfinished end is copied back below
 	}
 	for s.found != nil {
 		at := bytes.Index(rest, []byte(s.name))
