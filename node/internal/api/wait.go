@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net/http"
@@ -34,9 +35,8 @@ type waitRequest struct {
 	TimeoutMS int64    `json:"timeout_ms"`
 }
 
-// waitResponse is its response. An ID that it does not name is unfinished, or did not fit.
+// waitResponse is its response, without the field jobs. An ID that it does not name is unfinished, or did not fit.
 type waitResponse struct {
-	Jobs        []jsontext.Value  `json:"jobs"`
 	TooLarge    []string          `json:"too_large"`
 	NotFound    []string          `json:"not_found"`
 	Unavailable map[string]string `json:"unavailable"` // the reason for each ID
@@ -51,14 +51,14 @@ func (h *handler) wait(w http.ResponseWriter, r *http.Request) int {
 	deadline := time.Now().Add(time.Duration(q.TimeoutMS) * time.Millisecond)
 	for {
 		began := time.Now()
-		round := h.newWaitRound(r, q.JobIDs, caller.User(r.Context()))
+		round := h.newWaitRound(r, q.JobIDs, caller.User(r.Context()), waitPageBytes)
 		round.search(fanout.Fleet)
 		round.await(deadline)
 		page := round.take()
 		closed := chans.Poll(h.Hub.Closed())
 		if page.hasNews() || !closed && (len(page.Unavailable) > 0 || !time.Now().Before(deadline)) {
 			defer round.close()
-			return writeWaitPage(w, r, page.inOrder(q.JobIDs))
+			return sendLine(w, r, page.forClient(q.JobIDs))
 		}
 		round.close()
 		if closed {
@@ -108,33 +108,38 @@ func jsonProblem(err error) string {
 	return fmt.Sprintf("got another type at %.64q", e.JSONPointer)
 }
 
-// writeWaitPage sends a page as one line, and flushes it.
-func writeWaitPage(w http.ResponseWriter, r *http.Request, page any) int {
+// sendLine sends JSON as one line, and flushes it.
+func sendLine(w http.ResponseWriter, r *http.Request, text []byte) int {
 	w.Header().Set("Content-Type", "application/json")
-	line, err := json.Marshal(page, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
-	out := newWriter(w, r)
-	if err != nil || out.Send(append(line, '\n')) != nil {
+	if out := newWriter(w, r); out.Send(append(text, '\n')) != nil {
 		out.Abort()
 	}
 	return http.StatusOK
 }
 
-// inOrder returns the page for a client, in the order of its request.
-func (p waitPage) inOrder(ids []string) waitResponse {
-	response := waitResponse{Unavailable: p.Unavailable}
+// forClient returns the response to a client, in the order of its request. It copies the jobs' JSON, because encoding
+// it again would take as long as the first time.
+func (p waitPage) forClient(ids []string) []byte {
+	size := 0
+	for _, outcome := range p.Outcomes {
+		size += len(outcome.Job)
+	}
+	text := append(make([]byte, 0, size+1<<10), `{"jobs":[`...)
+	others := waitResponse{Unavailable: p.Unavailable}
 	for _, id := range ids {
 		switch outcome, ok := p.Outcomes[id]; {
 		case !ok:
 			continue
 		case outcome.Job != nil:
-			response.Jobs = append(response.Jobs, outcome.Job)
+			text = append(append(text, bytes.TrimSpace(outcome.Job)...), ',')
 		case outcome.TooLarge:
-			response.TooLarge = append(response.TooLarge, id)
+			others.TooLarge = append(others.TooLarge, id)
 		default:
-			response.NotFound = append(response.NotFound, id)
+			others.NotFound = append(others.NotFound, id)
 		}
 		delete(p.Outcomes, id) // the request may repeat it
 		delete(p.Unavailable, id)
 	}
-	return response
+	rest, _ := json.Marshal(others, jsontext.AllowInvalidUTF8(true)) // strings always encode
+	return append(append(bytes.TrimSuffix(text, []byte(",")), "],"...), rest[1:]...)
 }

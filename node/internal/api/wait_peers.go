@@ -32,6 +32,8 @@ type peerWait struct {
 	waitRequest
 	User  string       `json:"user,omitzero"`
 	Scope fanout.Scope `json:"scope"`
+	// MaxBytes is the peer's share of the page.
+	MaxBytes int `json:"max_bytes"`
 }
 
 // poster sends a request to waitPath at a member or a region, and returns the result of read for the response.
@@ -43,15 +45,20 @@ func (h *handler) waitForPeer(w http.ResponseWriter, r *http.Request) int {
 	if err := h.readWait(w, r, &q, &q.waitRequest); err != nil {
 		return h.fail(w, r, err)
 	}
-	round := h.newWaitRound(r, q.JobIDs, q.User)
+	round := h.newWaitRound(r, q.JobIDs, q.User, q.MaxBytes)
 	defer round.close()
 	round.search(q.Scope)
 	first := round.take()
-	if writeWaitPage(w, r, first); !first.hasNews() && len(first.Lacks) < len(q.JobIDs) {
+	if sendLine(w, r, first.forPeer()); !first.hasNews() && len(first.Lacks) < len(q.JobIDs) {
 		round.await(time.Now().Add(rereadAfter))
-		writeWaitPage(w, r, round.take())
+		sendLine(w, r, round.take().forPeer())
 	}
 	return http.StatusOK
+}
+
+func (p waitPage) forPeer() []byte {
+	text, _ := json.Marshal(p, jsontext.AllowInvalidUTF8(true)) // the node has encoded or decoded each job
+	return text
 }
 
 // searchPeers looks for the jobs that this node lacks. Each step gets those that the one before has not found: the
@@ -99,6 +106,7 @@ func (round *waitRound) askEach(
 		if its := share(peer); len(its) > 0 {
 			asked++
 			q := peerWait{waitRequest: waitRequest{JobIDs: idStrings(its)}, User: round.user, Scope: scope}
+			q.MaxBytes = max(round.maxBytes*len(its)/len(round.ids), 1)
 			round.running.Go(func() { round.waitAt(post, peer, q, claims) })
 		}
 	}

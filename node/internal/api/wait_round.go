@@ -35,7 +35,7 @@ type waitOutcome struct {
 
 // waitPage is what a round has found, by job ID.
 type waitPage struct {
-	Outcomes    map[string]waitOutcome `json:"outcomes,omitempty"`
+	Outcomes    map[string]waitOutcome `json:"jobs,omitempty"`
 	Unavailable map[string]string      `json:"unavailable,omitempty"`
 	Lacks       []string               `json:"lacks,omitempty"` // the jobs that no node in the scope has claimed
 }
@@ -46,11 +46,12 @@ func (p waitPage) hasNews() bool { return len(p.Outcomes) > 0 }
 // await and close, and take returns what they have found. After a round without news, a job may have moved, so the
 // caller starts another.
 type waitRound struct {
-	h      *handler
-	r      *http.Request // its context ends with the round
-	cancel context.CancelFunc
-	user   string // if set, only this user's jobs exist
-	ids    []job.ID
+	h        *handler
+	r        *http.Request // its context ends with the round
+	cancel   context.CancelFunc
+	user     string // if set, only this user's jobs exist
+	ids      []job.ID
+	maxBytes int // of a page
 
 	woken   chan struct{} // a job has changed, or a peer's wait has ended
 	running sync.WaitGroup
@@ -63,10 +64,10 @@ type waitRound struct {
 	expires time.Time // when a job must be read again
 }
 
-func (h *handler) newWaitRound(r *http.Request, ids []string, user string) *waitRound {
+func (h *handler) newWaitRound(r *http.Request, ids []string, user string, maxBytes int) *waitRound {
 	ctx, cancel := context.WithCancel(r.Context())
 	round := &waitRound{
-		h: h, r: r.WithContext(ctx), cancel: cancel, user: user, woken: make(chan struct{}, 1),
+		h: h, r: r.WithContext(ctx), cancel: cancel, user: user, maxBytes: maxBytes, woken: make(chan struct{}, 1),
 		memory: bodymem.Account{Budget: h.Memory}, expires: time.Now().Add(rereadAfter),
 	}
 	round.take()
@@ -166,12 +167,12 @@ func (round *waitRound) add(id string, outcome waitOutcome) {
 	round.mu.Lock()
 	defer round.mu.Unlock()
 	if size := len(outcome.Job); size > 0 {
-		if round.bytes >= waitPageBytes {
+		if round.bytes >= round.maxBytes {
 			return
 		}
 		round.bytes += size
 		if round.memory.Add(2*int64(size)) != nil { // the response is a second copy
-			round.bytes = waitPageBytes
+			round.bytes = round.maxBytes
 			outcome = waitOutcome{TooLarge: true}
 		}
 	}
@@ -188,7 +189,7 @@ func (round *waitRound) unavailable(id, why string) {
 func (round *waitRound) full() bool {
 	round.mu.Lock()
 	defer round.mu.Unlock()
-	return round.bytes >= waitPageBytes
+	return round.bytes >= round.maxBytes
 }
 
 func (round *waitRound) hasNews() bool {
