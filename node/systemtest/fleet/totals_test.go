@@ -23,7 +23,10 @@ func TestWhichLimitsAreTotalsOfTheFleet(t *testing.T) {
 		"shared: false":  {file: "defaults: {rps: 4, shared: false}", want: 3 * 4},
 		"shared: region": {file: "defaults: {rps: 6, shared: region}", want: 2 * 6},
 		"private name":   {file: "defaults: {rps: 6}", private: true, want: 2 * 6},
-		"other numbers":  {file: tenASecond, ams: "defaults: {rps: 3}", want: 10 + 3},
+		"lower number":   {file: "upstreams: {api.test: {rps: 20, max_concurrent: 12}}", ams: tenASecond, want: 10},
+		"lower default":  {file: "defaults: {rps: 6}", ams: "defaults: {rps: 20}", want: 6},
+		"fewer numbers":  {file: tenASecond, ams: "upstreams: {api.test: {rps: 4}}", want: 4},
+		"no entry":       {file: tenASecond, ams: "defaults: {rps: 3}", want: 10 + 3},
 		"other entry":    {file: tenASecond, ams: "defaults: {rps: 10, max_concurrent: 12}", want: 10},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -39,8 +42,8 @@ func TestWhichLimitsAreTotalsOfTheFleet(t *testing.T) {
 				f.keepBusy("", to)
 				f.wantRate("all busy", 2*time.Second, c.want-0.6, c.want+0.6)
 				health, err := f.nodes[0].Client().FleetHealth(t.Context())
-				named := strings.Contains(fmt.Sprint(health.Notices), "ams and ord have different limits for api.test")
-				if err != nil || named != (name == "other numbers") {
+				named := strings.Contains(fmt.Sprint(health.Notices), "ams and ord have different limits for ")
+				if err != nil || named != (c.ams != "" && name != "other entry") {
 					t.Errorf("the notices are %q: %v", health.Notices, err)
 				}
 			})

@@ -197,7 +197,9 @@ func (p *Policy) shareAttrs(key lending.Key) []any {
 	if sum == (total{}) || p.repeatsTarget(key) || p.nodes == 0 && t.Shared || sum.Backends != 0 && terms.Regions == 0 {
 		return nil
 	}
-	own := pace.Settings{RPS: t.RPS, MaxConcurrent: t.MaxConcurrent, Metering: t.Metering, Parts: partsOf(terms)}.Own()
+	_, _, sum = p.regionsOf(key, t, sum)
+	t.Metering.CostPerMinute = sum.CostPerMinute
+	own := pace.Settings{RPS: sum.RPS, MaxConcurrent: sum.MaxConcurrent, Metering: t.Metering, Parts: partsOf(terms)}.Own()
 	attrs := []any{"of", describe(key), "regions", max(terms.Regions, 1), "nodes", max(terms.Nodes, 1)}
 	if sum.RPS > 0 {
 		attrs = append(attrs, "rps", sum.RPS, "rps_share", own.RPS)

@@ -1,6 +1,7 @@
 package targets
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -157,6 +158,7 @@ func (p *Policy) TargetSettings(host string) pace.Settings {
 	t := p.targets.For(host)
 	s, o := p.settings(totalKey(host), t), p.overrides[host].At(time.Now())
 	s.Metering, s.HoldWhileDown, s.AwaitRestart = t.Metering, t.HoldWhileDown, t.AwaitRestart
+	s.Metering.CostPerMinute = cmp.Or(p.terms(totalKey(host)).CostPerMinute, t.Metering.CostPerMinute)
 	s.AdaptivePlain = t.AdaptivePlain && o.MaxConcurrent == 0
 	if o.RPS > 0 {
 		s.RPS, s.Parts.RPS = o.RPS, 1
@@ -182,6 +184,8 @@ func (p *Policy) settings(key lending.Key, t Target) pace.Settings {
 		HintTTL: p.hintTTL, Idle: p.idle, Breaker: p.cooldown,
 	}
 	if terms := p.terms(key); terms != (lending.Terms{}) {
+		s.RPS = cmp.Or(terms.RPS, s.RPS) // another region may have a lower total
+		s.MaxConcurrent = cmp.Or(terms.MaxConcurrent, s.MaxConcurrent)
 		s.Parts = partsOf(terms)
 		s.Parts.Loan = p.loan(key, terms)
 	} else if t.Shared {

@@ -194,16 +194,21 @@ func (d *Divider) Diagnose(f *fleetwire.Findings) {
 		if r.totals == nil {
 			continue
 		}
-		var differing []string
+		differing := map[bool][]string{} // by whether the regions share them
 		for _, key := range p.entries() {
 			own, theirs := p.fleetTotalOf(key, p.entry(key)), r.totals.of(key)
 			if own != (total{}) && theirs != (total{}) && own != theirs && !p.repeatsTarget(key) {
-				differing = append(differing, describe(key))
+				shared := p.sharesWith(r.totals, key, own)
+				differing[shared] = append(differing[shared], describe(key))
 			}
 		}
-		if len(differing) > 0 {
-			f.Noticef("%s and %s have different limits for %s, so each region sends its own. The same numbers would be one total.",
-				min(d.Region, r.name), max(d.Region, r.name), strings.Join(differing, ", "))
+		report := func(names []string, result string) {
+			if len(names) > 0 {
+				f.Noticef("%s and %s have different limits for %s, so %s.",
+					min(d.Region, r.name), max(d.Region, r.name), strings.Join(names, ", "), result)
+			}
 		}
+		report(differing[true], "they share the lowest. If each region has a quota of its own, set `shared: region`")
+		report(differing[false], "each region sends its own. The same numbers would be one total")
 	}
 }

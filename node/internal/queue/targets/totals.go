@@ -1,6 +1,7 @@
 package targets
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"net/url"
@@ -131,22 +132,51 @@ func (p *Policy) fleetTotalOf(key lending.Key, t Target) total {
 	return sum
 }
 
-// regionsOf returns how many regions divide a limit, and how many of them sort before this one.
-func (p *Policy) regionsOf(key lending.Key, t Target) (count, rank int) {
+// lowest returns the lower of each limit that both totals have. It reports whether there is such a limit.
+func (t total) lowest(other total) (_ total, common bool) {
+	common = t.RPS*other.RPS > 0 || t.MaxConcurrent*other.MaxConcurrent > 0 || t.CostPerMinute*other.CostPerMinute > 0
+	t.RPS = min(t.RPS, cmp.Or(other.RPS, t.RPS))
+	t.MaxConcurrent = min(t.MaxConcurrent, cmp.Or(other.MaxConcurrent, t.MaxConcurrent))
+	t.CostPerMinute = min(t.CostPerMinute, cmp.Or(other.CostPerMinute, t.CostPerMinute))
+	return t, common && t.Backends == other.Backends
+}
+
+// sharesWith reports whether another region divides own, the totals of a key. Its defaults do not lower a host's entry,
+// because that region may never call the host.
+func (p *Policy) sharesWith(r *fleetTotals, key lending.Key, own total) bool {
+	theirs := r.of(key)
+	if theirs == own {
+		return true
+	}
+	table := p.targets
+	if key.Receiver {
+		table = p.webhooks
+	}
+	_, listedHere := MatchHost(table.Hosts, job.HostOf(key.Host))
+	_, listedThere := MatchHost(r.table(key), job.HostOf(key.Host))
+	_, common := own.lowest(theirs)
+	return common && (listedHere == listedThere || key.Host == "" || key.Part != "")
+}
+
+// regionsOf returns how many regions divide the totals sum, how many of them sort before this one, and their lowest numbers.
+func (p *Policy) regionsOf(key lending.Key, t Target, sum total) (count, rank int, lowest total) {
 	if len(p.division.regions) == 0 {
-		return 1, 0
+		return 1, 0, sum
 	}
 	own := p.fleetTotalOf(key, t)
 	count = 1
 	for _, r := range p.division.regions {
-		if own == (total{}) || r.silent && !t.Shared || r.totals != nil && r.totals.of(key) != own {
+		if own == (total{}) || r.silent && !t.Shared || r.totals != nil && !p.sharesWith(r.totals, key, own) {
 			continue
+		}
+		if r.totals != nil {
+			sum, _ = sum.lowest(r.totals.of(key))
 		}
 		if count++; r.before {
 			rank++
 		}
 	}
-	return count, rank
+	return count, rank, sum
 }
 
 // nodesOf returns how many nodes divide the limits of an entry, or 0 while that is unknown. Only the reachable nodes
@@ -188,7 +218,7 @@ func (p *Policy) terms(key lending.Key) lending.Terms {
 		Partial:   key.Part == "" && sum.CostPerMinute == 0,
 		KeepsSlot: d.rank == 0 && !d.drained,
 	}
-	regions, rank := p.regionsOf(key, t)
+	regions, rank, sum := p.regionsOf(key, t, sum)
 	switch {
 	case sum == total{}, nodes*regions < 2, isPublic && regions < 2:
 		return lending.Terms{}
