@@ -3,6 +3,7 @@ package console_test
 import (
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -50,6 +51,21 @@ func TestStatsAndTopTargets(t *testing.T) {
 	n.expect("GET", "/targets?top=9&contains=.COM", `"backlog":1,"in_flight":0,"active_queues":1}],"total":2}`)
 	n.expect("GET", "/targets?contains=nothing", `{"targets":[]}`)
 	n.expect("GET", "/targets?top=0", `top must be a positive integer, got \"0\"`)
+}
+
+func TestTopTargetsAreTheLargestOfMany(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	for i := range 30 {
+		host := fmt.Sprintf("h%02d.example.com", i)
+		n.expect("POST", "/targets/"+host+"/pause", "paused")
+		n.submit(1+i%10, client.Submission{UserID: "ada", URL: "http://" + host})
+	}
+	_, body := n.call("GET", "/targets?top=4")
+	got := fmt.Sprint(regexp.MustCompile(`//h\d+|"total":\d+`).FindAllString(body, -1))
+	if want := `[//h09 //h19 //h29 //h08 "total":30]`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }
 
 func TestWatchABurst(t *testing.T) {

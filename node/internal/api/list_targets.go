@@ -91,13 +91,15 @@ func (h *handler) targets(w http.ResponseWriter, r *http.Request) int {
 	}
 	contains := strings.ToLower(params.Get("contains"))
 	report := targetReport{Targets: []summedTarget{}, Status: h.Pauses.Paused()}
-	for _, t := range h.Targets.Targets() {
-		if strings.Contains(strings.ToLower(t.Target), contains) || strings.Contains(strings.ToLower(t.Host), contains) {
-			report.Targets = append(report.Targets, summedTarget{Target: t})
-		}
+	ownTop := top
+	if top > 0 && scope != "" && !h.Pauses.Alone() {
+		ownTop = max(top, minPeerTop)
+	}
+	own, total := h.Targets.Targets(contains, ownTop)
+	for _, t := range own {
+		report.Targets = append(report.Targets, summedTarget{Target: t})
 	}
 	h.markDown(report.Targets)
-	total := len(report.Targets)
 	if scope != "" {
 		forPeers := url.Values{"contains": {contains}}
 		if top > 0 {

@@ -27,7 +27,9 @@ import (
 // Targets reports the state of targets and applies operator overrides.
 type Targets interface {
 	// Targets returns the known targets sorted by name, followed by the hosts that only have an override.
-	Targets() []apiwire.Target
+	// It selects the names with the lower-case text contains. Unless top is 0, it lists only that many of the largest
+	// backlogs among the former.
+	Targets(contains string, top int) (_ []apiwire.Target, total int)
 	// Target returns the targets of a host, including their tenant queues. host is in the form of job.HostOf.
 	Target(host string) []apiwire.Target
 	// PauseState returns whether a host is paused, and its requests in flight.

@@ -187,7 +187,7 @@ func (q *Queue) defaultHold(host string) hold.Default {
 // each calls do for every target in sequence.
 func (q *Queue) each(do func(*target)) {
 	q.mu.RLock()
-	all := slices.Collect(maps.Values(q.targets))
+	all := slices.AppendSeq(make([]*target, 0, len(q.targets)+len(q.idleTargets)), maps.Values(q.targets))
 	for _, t := range q.idleTargets {
 		all = append(all, t.target)
 	}

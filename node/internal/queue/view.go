@@ -44,6 +44,40 @@ func (q *Queue) Views() []View {
 	return all
 }
 
+// Largest returns the top targets with the largest backlogs, of those that keep accepts, and how many it has accepted.
+// Ties go to the first host and name. Only the returned targets cost a snapshot.
+func (q *Queue) Largest(top int, keep func(name, host string) bool) (views []View, total int) {
+	type ranked struct {
+		*target
+		backlog int
+	}
+	order := func(a, b ranked) int {
+		return cmp.Or(cmp.Compare(b.backlog, a.backlog), cmp.Compare(a.host, b.host), cmp.Compare(a.name, b.name))
+	}
+	var best []ranked
+	q.each(func(t *target) {
+		if !keep(t.name, t.host) {
+			return
+		}
+		total++
+		t.mu.Lock()
+		r := ranked{t, t.backlog}
+		t.mu.Unlock()
+		if total/2 > top && order(r, best[top-1]) > 0 { // best has been cut, so top targets rank before this one
+			return
+		}
+		if best = append(best, r); len(best)/2 >= top {
+			slices.SortFunc(best, order)
+			best = best[:top]
+		}
+	})
+	slices.SortFunc(best, order)
+	for _, r := range best[:min(len(best), top)] {
+		views = append(views, r.view(time.Now()))
+	}
+	return views, total
+}
+
 // View returns a target and its tenant queues, largest backlog first. most limits the number of queues. View returns false if
 // the target is unknown.
 func (q *Queue) View(name string, most int) (View, []LaneView, bool) {

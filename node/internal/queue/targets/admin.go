@@ -5,7 +5,9 @@ import (
 	"context"
 	"encoding/hex"
 	"maps"
+	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
@@ -14,19 +16,25 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// Targets lists the targets that have a queue, followed by the hosts that have only an override.
-func (s *Service) Targets() []apiwire.Target {
-	var all []apiwire.Target
+// Targets implements api.Targets.
+func (s *Service) Targets(contains string, top int) (all []apiwire.Target, total int) {
+	matches := func(text string) bool { return contains == "" || strings.Contains(strings.ToLower(text), contains) }
 	withoutQueue := s.policy.Overrides()
-	for _, v := range s.jobs.Views() {
-		host := job.Lane{Target: v.Target}.Host()
-		all = append(all, s.view(host, v))
+	views, total := s.jobs.Largest(cmp.Or(top, math.MaxInt), func(name, host string) bool {
 		delete(withoutQueue, host)
+		return matches(name) || matches(host)
+	})
+	slices.SortFunc(views, func(a, b queue.View) int { return cmp.Compare(a.Target, b.Target) })
+	for _, v := range views {
+		all = append(all, s.view(job.Lane{Target: v.Target}.Host(), v))
 	}
 	for _, host := range slices.Sorted(maps.Keys(withoutQueue)) {
-		all = append(all, s.overrideView(host))
+		if matches(host) {
+			all = append(all, s.overrideView(host))
+			total++
+		}
 	}
-	return all
+	return all, total
 }
 
 // overrideView describes a host that has an override but no queue.
