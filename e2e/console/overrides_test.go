@@ -294,3 +294,10 @@ func TestPausedJobsCountAfterARestart(t *testing.T) {
 	p.visit("#/users")
 	p.waitFor(tile("Waiting now") + `?.startsWith("20")`)
 }
+
+func TestAWrittenRateIsNoDefault(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, withFile(t, "upstreams: {api.example.com: {rpm: 120}}"))
+	n.submit(1, client.Submission{UserID: "ada", URL: "http://api.example.com/"})
+	n.expect("GET", "/targets", `"rps":{"effective":2,"configured":2,"source":"configured"}`)
+}

@@ -42,6 +42,8 @@ type Limit struct {
 	// Name is max_concurrent, or the limit for which requests wait instead.
 	Name          string `json:"name"`
 	MaxConcurrent int    `json:"max_concurrent,omitzero"` // 0 means none
+	// RPS is the rate that the other limit allows, or 0 if that is not known.
+	RPS float64 `json:"rps,omitzero"`
 	// Reason explains MaxConcurrent if the node has found it itself.
 	Reason string `json:"reason,omitzero"`
 }

@@ -139,6 +139,9 @@ func (s *Service) limitOf(route *routing.Route, waiting bool) trafficwire.Limit 
 	if waiting {
 		b := s.cfg.Queue.Forecast(route.Target()).Bottleneck
 		limit.Name = cmp.Or(b.Reason.String(), b.Limit, limit.Name)
+		if limit.Name == b.Limit && b.Limit != waitreason.LimitConcurrency {
+			limit.RPS = b.RPS
+		}
 	}
 	return limit
 }

@@ -133,7 +133,7 @@ func (p *Policy) atDefaults(host string) (rps, maxConcurrent bool) {
 	if _, isPool := job.PoolOfHost(host); isPool || t.Metering.StartRPS > 0 { // pools and routes have other defaults
 		rps, maxConcurrent = !isPool && t.RPS == RouteRPS, false
 	}
-	return rps && o.RPS == 0, maxConcurrent && o.MaxConcurrent == 0
+	return rps && !t.Written.RPS && o.RPS == 0, maxConcurrent && !t.Written.MaxConcurrent && o.MaxConcurrent == 0
 }
 
 // Override returns the pause and the limits that an operator has set for the host.

@@ -71,6 +71,8 @@ func describeState(r *trafficwire.Route, now time.Time) string {
 
 func describeLimit(l trafficwire.Limit) string {
 	switch {
+	case l.RPS > 0:
+		return fmt.Sprintf("Requests wait for the limit %q, which allows %.4g a second.", l.Name, l.RPS)
 	case l.Name != "max_concurrent":
 		return fmt.Sprintf("Requests wait for the limit %q.", l.Name)
 	case l.MaxConcurrent == 0:

@@ -18,9 +18,6 @@ function toast(tone, title, ...text) {
 
 const explain = (error) => (error.status === 403 ? "This action needs an admin token. Sign out to enter another token." : error.message);
 
-/** Reports whether the node may have acted although the request has failed. A proxy sends 502 or 504 in its place. */
-const isLost = ({ status, message }) => status === 0 || /^unexpected response with status (200|502|504)/.test(message);
-
 const running = new Set(); // a double click must not redrive a job twice
 
 /** Runs action, and then reloads the page. action may return a message, or the node's { summary, warnings }. */
@@ -33,7 +30,7 @@ async function run(id, action, onError) {
     if (warnings.length > 0) toast("warn", summary, `But ${warnings.map(({ text }) => text).join("; ")}.`);
     else if (summary) toast("good", "Done.", summary);
   } catch (error) {
-    onError(explain(error), isLost(error));
+    onError(explain(error), error.status === 0); // without a response, the node may have acted
   }
   running.delete(id);
   reload();

@@ -49,6 +49,7 @@ components:
       properties:
         name: {type: string, description: "`max_concurrent`, or the limit for which requests wait instead."}
         max_concurrent: {type: integer, format: int64}
+        rps: {type: number, format: double, description: "The rate that another limit allows, if it is known."}
         reason: {type: string, description: Why the node has chosen that value. Absent if it is configured.}
     TrafficCounts:
       type: object
