@@ -167,6 +167,9 @@ func serveTarget(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 	case "/v1/chat/completions":
 		serveCompletion(w, r)
+	case "/v1/embeddings":
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"data": [{"embedding": [1]}]}`)
 	case "/v1/responses":
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprint(w, `{"error": {"message": "the model has crashed"}}`)

@@ -11,7 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/pebblelog"
 )
 
-// storeWithSessions returns the setting DB_PATH for a store with a trimmed session, whose ID is markup, and one without an ID.
+// storeWithSessions returns the setting DB_PATH for a store with a trimmed session, whose ID is markup, and a short one.
 func storeWithSessions(t *testing.T) string {
 	dir := t.TempDir()
 	store := pebblelog.New(pebblelog.Config{Dir: filepath.Join(dir, "websocket"), Retention: transcript.Retention{MaxEntries: 104, TTL: 24 * time.Hour}})
@@ -45,7 +45,7 @@ func storeWithSessions(t *testing.T) string {
 func (p page) browseSessions() {
 	p.t.Helper()
 	// The default limit depends on the machine's memory and file descriptors.
-	p.inspect("websockets", "#/websockets", "Backend connections", "of at most ", markup, "47 trimmed", "Key ", "2 sessions")
+	p.inspect("websockets", "#/websockets", "Backend connections", "of at most ", markup, "47 trimmed", "unnamed", "2 sessions")
 	p.press(fmt.Sprintf(`a[href*="%s"]`, transcript.KeyOf(markup)))
 	p.see("The store has trimmed 47 earlier messages", "100 of 104 messages", `[9007199254740993,"\u{202e}"]`)
 	p.press("footer a") // Newer

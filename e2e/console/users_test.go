@@ -50,6 +50,8 @@ func TestUsersPageShowsWhoUsedTheMostAndWhoWaits(t *testing.T) {
 	p.waitFor(`document.querySelector('[aria-label="Tokens per day: Input 90, Output 36"]')`)
 
 	p.press(`tr[data-key="ada"] a`)
+	p.inspect("user-with-calls", "#/user?user_id=ada", "Limits and calls now", "Usage by day", "waiting", "paused")
+	p.press(`[data-key=Timeline] header a`)
 	p.see("2 jobs", "waiting", "paused")
 	p.visit("#/jobs?min_seconds=3600")
 	p.see("No job matches")
