@@ -19,6 +19,12 @@ func TestUserTokenShowsOnlyThatUser(t *testing.T) {
 	if p.see("/own", "of this token's user"); strings.Contains(p.text(), "/private") {
 		t.Errorf("the page shows another user's job: %s", p.text())
 	}
+	p.visit("#/user")
+	if p.see("User ada", "/own"); strings.Contains(p.text(), "/private") {
+		t.Errorf("the timeline shows another user's job: %s", p.text())
+	}
+	p.visit("#/user?user_id=bob")
+	p.see("No user to show")
 	p.visit("#/targets")
 	p.see("This page is not available", "got a user token")
 	p.visit("#/jobs/" + id)

@@ -58,8 +58,6 @@ func Routes(c Config) []mux.Route {
 	submit.Submits = true
 	batch := h.forUsers("POST /jobs/batch", mux.UserInHandler, h.batch)
 	batch.Submits = true
-	timeline := h.forUsers("GET /users/timeline", mux.UserParam, h.timeline)
-	timeline.Access = mux.Admin // as for the list of sessions
 	stream := h.aboutJob("GET /jobs/{id}/stream", lookup.stream)
 	stream.Waits = true
 	wait := h.forUsers("POST /jobs/wait", mux.UserInHandler, h.wait)
@@ -68,7 +66,7 @@ func Routes(c Config) []mux.Route {
 		submit, batch, wait,
 		redrive, cancel, redeliver, remove,
 		proxy,
-		list, timeline,
+		list, h.timelineRoute(),
 		h.aboutJob("GET /jobs/{id}", lookup.getJob),
 		stream,
 		h.forUsers("DELETE /jobs/{id}", mux.UserInHandler, h.deleteJob),

@@ -16,6 +16,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -50,6 +51,12 @@ type userReport struct {
 	MissingNodes   []string         `json:"missing_nodes"`
 	MissingRegions []string         `json:"missing_regions"`
 	Error          string           `json:"error"`
+}
+
+func (h *handler) timelineRoute() mux.Route {
+	route := h.forUsers("GET /users/timeline", mux.UserParam, h.timeline)
+	route.Access = mux.Admin // as for the list of sessions
+	return route
 }
 
 // timeline serves GET /users/timeline: one user's jobs, calls and sessions in the fleet, newest first.
