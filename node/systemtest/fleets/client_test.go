@@ -35,6 +35,8 @@ type request struct {
 	body    []byte
 	timeout float64 // 0 means clientTimeout
 	retry   bool
+	// waitsFor is the job of a request to waitPath.
+	waitsFor string
 }
 
 // jobState is the part of a response or a webhook that the checker needs.
@@ -65,14 +67,39 @@ func (t task) send(r request) event {
 func (t task) sendTo(m *member, r request) event {
 	e := t.roundTrip(m, r)
 	e.key = t.key
+	if e.ok() && r.waitsFor != "" {
+		e.status, e.text = asLookup(r.waitsFor, e.text)
+	}
 	var state jobState
 	if e.ok() && json.Unmarshal([]byte(e.text), &state) == nil {
-		if r.method == "GET" && state.Status == "completed" && !strings.Contains(e.text, t.key.result()+`"`) {
+		if (r.method == "GET" || r.waitsFor != "") && state.Status == "completed" && !strings.Contains(e.text, t.key.result()+`"`) {
 			state.Status = "completed without its result"
 		}
 		e.id, e.text = state.ID, state.Status
 	}
 	return t.record(e)
+}
+
+const waitPath = "/jobs/wait"
+
+// asLookup converts a page of waits for one job to the response of GET /jobs/{id}.
+func asLookup(id, text string) (status int, body string) {
+	var page struct {
+		Jobs        []json.RawMessage `json:"jobs"`
+		NotFound    []string          `json:"not_found"`
+		Unavailable map[string]string `json:"unavailable"`
+	}
+	switch err := json.Unmarshal([]byte(text), &page); {
+	case err != nil:
+		return http.StatusInternalServerError, text
+	case len(page.Jobs) > 0:
+		return http.StatusOK, string(page.Jobs[0])
+	case len(page.NotFound) > 0:
+		return http.StatusNotFound, text
+	case len(page.Unavailable) > 0:
+		return http.StatusBadGateway, page.Unavailable[id]
+	}
+	return http.StatusOK, string(must(json.Marshal(jobState{id, "queued"})))
 }
 
 func (w *world) roundTrip(m *member, r request) event {

@@ -104,9 +104,14 @@ func (t task) submitPlain() {
 	}
 	switch habit {
 	case lookup:
+		r := request{kind: lookup, method: "GET", path: "/jobs/" + id}
+		if t.rand.IntN(2) == 0 {
+			r = request{kind: lookup, method: "POST", path: waitPath, waitsFor: id}
+			r.body = must(json.Marshal(map[string]any{"job_ids": []string{id}, "timeout_ms": 500}))
+		}
 		for _, wait := range []float64{0.2, 1, 4, 12} {
 			sleep(wait)
-			t.send(request{kind: lookup, method: "GET", path: "/jobs/" + id})
+			t.send(r)
 		}
 	case resubmit:
 		sleep(pick(t.rand, 1.0, 5, 15))
