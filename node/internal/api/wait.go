@@ -57,8 +57,9 @@ func (h *handler) wait(w http.ResponseWriter, r *http.Request) int {
 		page := round.take()
 		closed := chans.Poll(h.Hub.Closed())
 		if page.hasNews() || !closed && (len(page.Unavailable) > 0 || !time.Now().Before(deadline)) {
-			defer round.close()
-			return sendLine(w, r, page.forClient(q.JobIDs))
+			status := sendLine(w, r, page.forClient(q.JobIDs))
+			round.close()
+			return status
 		}
 		round.close()
 		if closed {

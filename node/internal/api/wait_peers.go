@@ -33,7 +33,7 @@ type peerWait struct {
 	User  string       `json:"user,omitzero"`
 	Scope fanout.Scope `json:"scope"`
 	// MaxBytes is the peer's share of the page.
-	MaxBytes int `json:"max_bytes"`
+	MaxBytes int `json:"limit_bytes"`
 }
 
 // poster sends a request to waitPath at a member or a region, and returns the result of read for the response.
