@@ -43,7 +43,7 @@ func (c *Client) SubmitBatch(ctx context.Context, jobs []Submission) ([]BatchRes
 		bodies[i] = newSubmissionBody(s)
 		durability = higherDurability(durability, s.WithDurability)
 	}
-	return submitBatch(ctx, c, bodies, durability)
+	return submitBatch(ctx, c, bodies, durability, false)
 }
 
 // higherDurability returns the level that covers both. The node rejects an unknown one.
@@ -54,10 +54,10 @@ func higherDurability(a, b string) string {
 	return a
 }
 
-func submitBatch[T any](ctx context.Context, c *Client, jobs []T, durability string) ([]BatchResult, error) {
+func submitBatch[T any](ctx context.Context, c *Client, jobs []T, durability string, watched bool) ([]BatchResult, error) {
 	q := request{
 		method: http.MethodPost, path: "/jobs/batch", body: map[string][]T{"jobs": jobs},
-		header: http.Header{"Idempotency-Key": nil},
+		header: http.Header{"Idempotency-Key": nil}, watched: watched,
 	}
 	if durability != "" {
 		q.header.Set("X-Aqueduct-Durability", durability)

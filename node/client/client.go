@@ -20,6 +20,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/go-json-experiment/json"
 
@@ -93,6 +94,7 @@ type request struct {
 	header       http.Header
 	body         any  // sent as JSON unless nil
 	waits        bool // the node may hold the request, so it needs no slot
+	watched      bool // it fails after maxSilence without a byte
 }
 
 func (q request) String() string { return q.method + " " + q.path }
@@ -140,6 +142,35 @@ func (c *Client) send(ctx context.Context, q request) (*http.Response, error) {
 	return resp, nil
 }
 
+// sendWatched is send, but ends a request that is silent for too long. A slow link is not silent.
+func (c *Client) sendWatched(ctx context.Context, q request) (*http.Response, error) {
+	if !q.watched {
+		return c.send(ctx, q)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	silent := time.AfterFunc(maxSilence, func() { cancel(errSilent) })
+	resp, err := c.send(ctx, q)
+	if silent.Stop(); err != nil {
+		cancel(nil)
+		return nil, err
+	}
+	resp.Body = struct {
+		io.Reader
+		io.Closer
+	}{&idleTimeoutReader{resp.Body, silent}, cancelOnClose{resp.Body, cancel}}
+	return resp, nil
+}
+
+type cancelOnClose struct {
+	io.Closer
+	cancel context.CancelCauseFunc
+}
+
+func (c cancelOnClose) Close() error {
+	defer c.cancel(nil)
+	return c.Closer.Close()
+}
+
 // validator is implemented by response types that can detect a response from something other than a node. valid checks a
 // field that every version of the node sends.
 type validator interface{ valid() bool }
@@ -154,7 +185,7 @@ func (c *Client) call(ctx context.Context, q request, out any) (_ http.Header, e
 			return nil, fmt.Errorf("%s: %w", q, ctx.Err())
 		}
 	}
-	resp, err := c.send(ctx, q)
+	resp, err := c.sendWatched(ctx, q)
 	if err != nil {
 		return nil, err
 	}

@@ -63,9 +63,7 @@ func (m *mapper) submit(ctx context.Context) error {
 		texts[i] = j.text
 		durability = higherDurability(durability, j.durability)
 	}
-	bounded, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	results, err := submitBatch(bounded, m.client, texts, durability)
+	results, err := submitBatch(ctx, m.client, texts, durability, true)
 	switch tooLarge := fault.Is(err, fault.TooLarge); {
 	case tooLarge && len(batch) > 1:
 		m.batchJobs = len(batch) / 2

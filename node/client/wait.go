@@ -37,6 +37,10 @@ func (c *Client) Wait(ctx context.Context, id string) (j Job, err error) {
 // WaitFunc is like Wait, but returns at once, and calls done in another goroutine. While done blocks, the client reads
 // no further results of the jobs that share its request.
 func (c *Client) WaitFunc(ctx context.Context, id string, done func(Job, error)) {
+	if _, err := job.ParseID(id); err != nil { // it could spoil the request of the other calls
+		go done(Job{}, notFound(id))
+		return
+	}
 	call := &waitCall{id: id, done: done}
 	c.waits.mu.Lock()
 	defer c.waits.mu.Unlock()
@@ -53,6 +57,8 @@ func (c *Client) WaitFunc(ctx context.Context, id string, done func(Job, error))
 
 // waits is the state of a client's shared requests.
 type waits struct {
+	longest atomic.Int64 // the time.Duration that a gateway lets a wait last; 0 if unknown
+
 	mu      sync.Mutex
 	idle    []*waitCall // the calls that are in no open request
 	partial int

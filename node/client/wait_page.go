@@ -13,8 +13,6 @@ const (
 	longWait = 20 * time.Second
 	// shortWait is the timeout of a request that other jobs must soon join or follow.
 	shortWait = 100 * time.Millisecond
-	// maxSearch is how long a node may need to find that the nodes of some jobs do not respond.
-	maxSearch = 20 * time.Second
 	// After maxLargeBytes of the results that are read singly, the others wait for the next page.
 	maxLargeBytes = 8 << 20
 )
@@ -40,17 +38,23 @@ type waitPage struct {
 // readPage waits for some of the jobs. A failure of the request is the error of each.
 func (c *Client) readPage(ctx context.Context, ids []string, timeout time.Duration) waitPage {
 	page := waitPage{jobs: make(map[string]Job), errs: make(map[string]error)}
-	q := request{
-		method: http.MethodPost, path: "/jobs/wait", waits: timeout > 0, header: http.Header{"Idempotency-Key": nil},
-		body: map[string]any{"job_ids": ids, "timeout_ms": (timeout + time.Millisecond - 1).Milliseconds()},
+	if limit := time.Duration(c.waits.longest.Load()); limit > 0 {
+		timeout = min(timeout, limit)
 	}
-	bounded, cancel := context.WithTimeout(ctx, timeout+maxSearch)
-	defer cancel()
-	got, err := fetch[waitResponse](bounded, c, q)
+	q := request{
+		method: http.MethodPost, path: "/jobs/wait", waits: timeout > 0, watched: true,
+		header: http.Header{"Idempotency-Key": nil},
+		body:   map[string]any{"job_ids": ids, "timeout_ms": (timeout + time.Millisecond - 1).Milliseconds()},
+	}
+	began := time.Now()
+	got, err := fetch[waitResponse](ctx, c, q)
 	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusMethodNotAllowed { // v0.12.0 is polled
 		got.TooLarge = ids
 		page.pause = min(timeout, 500*time.Millisecond)
 	} else if err != nil {
+		if lasted := time.Since(began); ctx.Err() == nil && lasted > time.Second && lasted <= timeout {
+			c.waits.longest.Store(int64(lasted / 2)) // a gateway may have ended it
+		}
 		for _, id := range ids {
 			page.errs[id] = err
 		}
@@ -61,7 +65,7 @@ func (c *Client) readPage(ctx context.Context, ids []string, timeout time.Durati
 		page.jobs[j.JobID] = j
 	}
 	for _, id := range got.NotFound {
-		page.errs[id] = &Error{http.StatusNotFound, fault.New(fault.NotFound, "job not found: %s", id), q.String()}
+		page.errs[id] = notFound(id)
 	}
 	for id, why := range got.Unavailable {
 		page.errs[id] = &Error{http.StatusServiceUnavailable, fault.New(fault.Unavailable, "%s", why), q.String()}
@@ -72,9 +76,13 @@ func (c *Client) readPage(ctx context.Context, ids []string, timeout time.Durati
 	return page
 }
 
+func notFound(id string) error {
+	return &Error{http.StatusNotFound, fault.New(fault.NotFound, "job not found: %.64s", id), "POST /jobs/wait"}
+}
+
 func (c *Client) readSingly(ctx context.Context, ids []string, page *waitPage) {
 	for room := maxLargeBytes; len(ids) > 0 && room > 0 && !page.failed; ids = ids[1:] {
-		switch j, err := c.Get(ctx, ids[0]); {
+		switch j, err := fetch[Job](ctx, c, request{method: http.MethodGet, path: pathOf(ids[0]), watched: true}); {
 		case err != nil:
 			page.errs[ids[0]] = err
 			page.failed = isTransient(err)

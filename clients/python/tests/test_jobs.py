@@ -61,7 +61,7 @@ def test_error_has_the_nodes_status_and_message(client: aquifer.Client, job: aqu
 
 def test_unknown_job_is_not_retried(client: aquifer.Client, proxy: Proxy) -> None:
     with pytest.raises(aquifer.APIError, match="status 404"):
-        client.wait("no/such?job")
+        client.wait("0" * 32)
     with pytest.raises(aquifer.APIError, match="status 404"):
         list(client.events("0" * 32))
     assert proxy.sent.count(b" /jobs/") == 2
@@ -116,7 +116,7 @@ def test_reads_give_up_without_progress(connect: Connect, proxy: Proxy) -> None:
     with pytest.raises(httpx2.TransportError):
         list(client.events("1"))
     with pytest.raises(httpx2.TransportError):
-        client.wait("1")
+        client.wait("1" * 32)
 
 
 def test_package_is_marked_as_typed() -> None:

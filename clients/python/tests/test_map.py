@@ -1,6 +1,8 @@
 import asyncio
+import json
 import threading
-from collections.abc import Iterator
+import time
+from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count, islice
 from pathlib import Path
@@ -153,3 +155,50 @@ def test_node_of_the_last_release_is_polled(job: aquifer.Submission, node_port: 
     with aquifer.Client(f"127.0.0.1:{node_port}", http_client=httpx2.Client(transport=Old())) as client:
         assert keys(client.map(rows(job, 3))) == [0, 1, 2]
         assert client.wait(client.submit(**job)["job_id"])["status"] == "completed"
+
+
+def test_async_map_takes_an_async_generator_and_warns_of_a_typo(job: aquifer.Submission, proxy: Proxy) -> None:
+    async def jobs() -> AsyncIterator[aquifer.Submission]:
+        for row in rows(job, 3):
+            yield cast(aquifer.Submission, row | {"bodyy": "x"})
+
+    async def main() -> list[aquifer.Job]:
+        async with aquifer.AsyncClient(proxy.url) as client:
+            return [result async for result in client.map(jobs())]
+
+    with pytest.warns(UserWarning, match="bodyy"):
+        assert keys(iter(asyncio.run(main()))) == [0, 1, 2]
+
+
+def test_timeout_and_bad_id_do_not_fail_finished_jobs(job: aquifer.Submission, target: Target, proxy: Proxy) -> None:
+    target.replies.extend([Reply([b"x" * 900_000])] * 16)  # these need several pages
+    proxy.on_request = lambda: time.sleep(0.3 if proxy.sent.endswith(b"}") and b"/wait" in proxy.sent[-900:] else 0)
+
+    async def main() -> list[aquifer.Job | BaseException]:
+        async with aquifer.AsyncClient(proxy.url) as client:
+            ids = [result["job_id"] async for result in client.map(rows(job, 16))]
+            waits = (client.wait(job_id, timeout=0.25) for job_id in ["x" * 70_000, *ids])
+            return await asyncio.gather(*waits, return_exceptions=True)
+
+    proxy.socket.listen(128)
+    bad, *others = asyncio.run(main())
+    assert isinstance(bad, aquifer.APIError) and bad.status == 404
+    assert [isinstance(result, dict) for result in others] == [True] * 16
+
+
+def test_wait_gets_shorter_behind_an_impatient_gateway(job: aquifer.Submission, node_port: int) -> None:
+    asked = []
+
+    class Gateway(httpx2.HTTPTransport):
+        def handle_request(self, request: httpx2.Request) -> httpx2.Response:
+            if request.url.path == "/jobs/wait":
+                asked.append(json.loads(request.content)["timeout_ms"])
+                if len(asked) == 1:
+                    time.sleep(1.1)
+                    return httpx2.Response(504)
+            return super().handle_request(request)
+
+    http = httpx2.Client(transport=Gateway(), timeout=None)
+    with aquifer.Client(f"127.0.0.1:{node_port}", http_client=http) as client:
+        assert client.wait(client.submit(**job)["job_id"])["status"] == "completed"
+    assert asked[0] > asked[1]

@@ -12,11 +12,13 @@ const HEALTHY_AFTER_MS = 15_000;
 export class Backoff {
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal | undefined;
+  readonly #healthyAfterMs: number;
   #failures = 0;
   #deadline = 0;
   #lastStart = 0;
 
-  constructor(timeoutMs: number | undefined, signal: AbortSignal | undefined) {
+  constructor(timeoutMs: number | undefined, signal: AbortSignal | undefined, healthyAfterMs = HEALTHY_AFTER_MS) {
+    this.#healthyAfterMs = healthyAfterMs;
     this.#timeoutMs = timeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#signal = signal;
     if (!(this.#timeoutMs >= 0)) throw new RangeError(`reconnectTimeoutMs must be 0 or more, got ${timeoutMs}`);
@@ -36,7 +38,7 @@ export class Backoff {
   /** Returns the time until the next request, or throws `error` if the time is up. */
   delay(error: unknown): number {
     const now = performance.now();
-    if (now - this.#lastStart >= HEALTHY_AFTER_MS) this.reset();
+    if (now - this.#lastStart >= this.#healthyAfterMs) this.reset();
     if (this.#failures === 0) this.#deadline = now + this.#timeoutMs;
     if (now >= this.#deadline) throw error;
     const limit = Math.min(MIN_DELAY_MS * 2 ** this.#failures++, MAX_DELAY_MS);
@@ -45,6 +47,11 @@ export class Backoff {
     this.#lastStart = now + delay;
     return delay;
   }
+}
+
+/** Returns a Backoff for requests to which the node responds in time. A try that hangs is no progress. */
+export function outage(timeoutMs: number | undefined): Backoff {
+  return new Backoff(timeoutMs, undefined, Number.POSITIVE_INFINITY);
 }
 
 /** Waits for `ms`, or rejects when `signal` aborts. */

@@ -7,7 +7,7 @@ import { persist, resumable } from "./resume.js";
 import { Semaphore } from "./semaphore.js";
 import type { Appended, SessionName } from "./session-name.js";
 import { parseEvents } from "./sse.js";
-import { chunks, endsWithin, onAbort } from "./stream.js";
+import { chunks, endsWithin, onAbort, watchedJSON } from "./stream.js";
 import { Waits } from "./wait.js";
 import type { WaitApi } from "./wait-page.js";
 import { Watchdog } from "./watchdog.js";
@@ -65,6 +65,7 @@ export class Client {
   readonly #owners = new OwnerCache();
   readonly #short = new Semaphore(MAX_SHORT);
   readonly #waits: Waits;
+  readonly #gateway = { longestMs: Number.POSITIVE_INFINITY };
 
   /** @param url The node, such as http://localhost:8080. */
   constructor(url: string | URL, options: ClientOptions = {}) {
@@ -89,7 +90,7 @@ export class Client {
    * After a 429 or a 5xx, the later jobs with that job's `order_key` get 503. Resend them before the next batch.
    */
   async batch(jobs: readonly Submission[], options: CallOptions = {}): Promise<(Receipt | AquiferError)[]> {
-    return this.#batch({ jobs }, options);
+    return receiptsOf(await (await this.#send("POST", "/jobs/batch", options, { jobs })).json());
   }
 
   /**
@@ -103,18 +104,9 @@ export class Client {
     jobs: Iterable<Submission> | AsyncIterable<Submission>,
     options: MapOptions & CallOptions = {},
   ): AsyncGenerator<Job, void> {
-    const api = { ...this.#waitApi(options.headers), batch: (body: string) => this.#batch(body, options) };
-    return new Mapper(api, options, this.#options.reconnectTimeoutMs).run(jobs);
-  }
-
-  async #batch(body: object | string, options: CallOptions): Promise<(Receipt | AquiferError)[]> {
-    const response = await this.#send("POST", "/jobs/batch", options, body);
-    const { results }: { results: BatchResult[] } = await response.json();
-    return results.map((r) =>
-      r.http_status < 300
-        ? (r.response as Receipt)
-        : new AquiferError(r.http_status, r.response, r.retry_after_seconds),
-    );
+    const api = this.#waitApi(options.headers);
+    const batch = async (body: string) => receiptsOf(await api.json("POST", "/jobs/batch", options.signal, body));
+    return new Mapper({ ...api, batch }, options, this.#options.reconnectTimeoutMs).run(jobs);
   }
 
   /** Returns a job with its attempts and, once it has finished, its stored result. */
@@ -190,8 +182,9 @@ export class Client {
 
   #waitApi(headers: CallOptions["headers"]): WaitApi {
     return {
-      wait: (body, signal) => this.#open("POST", "/jobs/wait", { headers, signal }, body),
-      get: (id, signal) => this.get(id, { headers, signal }),
+      json: (method, path, signal, body) =>
+        watchedJSON((signal) => this.#open(method, path, { headers, signal }, body), signal),
+      gateway: this.#gateway,
     };
   }
 
@@ -289,8 +282,8 @@ export class Client {
   }
 
   /** Sends a short request, once a connection is free. */
-  #send(method: string, path: string, options: CallOptions, json?: object | string): Promise<Response> {
-    const body = typeof json === "object" ? JSON.stringify(json) : json; // the caller may change it meanwhile
+  #send(method: string, path: string, options: CallOptions, json?: object): Promise<Response> {
+    const body = json && JSON.stringify(json); // the caller may change it meanwhile
     return this.#short.run(() => this.#open(method, path, options, body), options.signal);
   }
 
@@ -302,6 +295,12 @@ export class Client {
     const body = typeof json === "object" ? JSON.stringify(json) : (json ?? null);
     return checkStatus(await send(this.#base + path, { method, headers, body, signal: options.signal ?? null }));
   }
+}
+
+function receiptsOf({ results }: { results: BatchResult[] }): (Receipt | AquiferError)[] {
+  return results.map((r) =>
+    r.http_status < 300 ? (r.response as Receipt) : new AquiferError(r.http_status, r.response, r.retry_after_seconds),
+  );
 }
 
 function jobPath(id: string): string {

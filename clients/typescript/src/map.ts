@@ -1,8 +1,9 @@
 import { throwIfAborted } from "../../../websocket/js/react-native.mjs";
-import { Backoff, DEFAULT_TIMEOUT_MS, sleep } from "./backoff.js";
+import { type Backoff, DEFAULT_TIMEOUT_MS, outage, sleep } from "./backoff.js";
 import { AquiferError, MapError } from "./error.js";
 import type { Job, Receipt, Submission } from "./job.js";
 import { Spool } from "./spool.js";
+import { abortable } from "./stream.js";
 import { isTemporary, LONG_WAIT_MS, MAX_IDS, readPage, SHORT_WAIT_MS, type WaitApi } from "./wait-page.js";
 
 // Half of a node's default limit on a body.
@@ -56,6 +57,7 @@ export class Mapper {
   /** The positions of each job. An idempotency key may be repeated. */
   readonly #unfinished = new Map<string, number[]>();
   readonly #counts = { submitted: 0, finished: 0, failed: 0 };
+  #warned = "";
   #rejection: unknown;
   #failure: unknown;
   #submitting: Backoff;
@@ -70,8 +72,8 @@ export class Mapper {
       throw new RangeError(`maxUnfinished must be an integer of at least 1, got ${options.maxUnfinished}`);
     }
     this.#restartMs = RESTART_FACTOR * reconnectTimeoutMs;
-    this.#submitting = new Backoff(reconnectTimeoutMs, options.signal);
-    this.#waiting = new Backoff(this.#restartMs, options.signal);
+    this.#submitting = outage(reconnectTimeoutMs);
+    this.#waiting = outage(this.#restartMs);
   }
 
   async *run(jobs: Iterable<Submission> | AsyncIterable<Submission>): AsyncGenerator<Job, void> {
@@ -97,7 +99,7 @@ export class Mapper {
       }
     } finally {
       spool.close();
-      await input.return?.();
+      await abortable(input.return?.(), this.#options.signal); // an abort may have left it blocked
     }
     if (this.#error) throw this.#error.thrown;
   }
@@ -113,8 +115,9 @@ export class Mapper {
       if (length >= BATCH_LENGTH || (length > 0 && performance.now() >= deadline)) return;
       let next: IteratorResult<Submission>;
       try {
-        next = await input.next();
+        next = await abortable(input.next(), this.#options.signal);
       } catch (error) {
+        throwIfAborted(this.#options.signal);
         return this.#stop(this.#read, { thrown: error });
       }
       if (next.done) return this.#stop(this.#read, undefined);
@@ -160,7 +163,7 @@ export class Mapper {
     const rejections = results.filter(isRejection);
     this.#unsent.splice(0, batch.length, ...batch.filter((_, i) => isRejection(results[i])));
     if (this.#unsent.length === 0) this.#batchJobs = MAX_IDS;
-    if (rejections.length < batch.length) this.#submitting = new Backoff(this.#restartMs, this.#options.signal);
+    if (rejections.length < batch.length) this.#submitting = outage(this.#restartMs);
     for (const [i, { position }] of batch.entries()) {
       const result = results[i];
       if (result && !isRejection(result)) this.#record(position, result);
@@ -176,6 +179,9 @@ export class Mapper {
     } else if (position < this.#end || !this.#ordered) {
       this.#unfinished.set(result.job_id, [...(this.#unfinished.get(result.job_id) ?? []), position]);
       this.#counts.submitted++;
+      const warnings = result.warnings?.join("; ");
+      if (warnings && warnings !== this.#warned) console.warn(`aquifer: the job at position ${position}: ${warnings}`);
+      this.#warned = warnings ?? this.#warned;
     }
   }
 
@@ -185,7 +191,7 @@ export class Mapper {
     this.#rejection = full ?? errors[0];
     if (errors.length === 0) return;
     if (!isTemporary(this.#rejection)) throw this.#rejection;
-    if (full) this.#submitting = new Backoff(Math.max(this.#restartMs, DEFAULT_TIMEOUT_MS), this.#options.signal);
+    if (full) this.#submitting = outage(Math.max(this.#restartMs, DEFAULT_TIMEOUT_MS));
     this.#sendAt = performance.now() + this.#submitting.delay(this.#rejection);
   }
 

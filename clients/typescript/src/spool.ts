@@ -99,5 +99,9 @@ function openFiles(): Files | undefined {
 }
 
 function write(fs: FileSystem, file: number, data: Uint8Array, position: number): void {
-  for (let at = 0; at < data.length; ) at += fs.writeSync(file, data, at, data.length - at, position + at);
+  try {
+    for (let at = 0; at < data.length; ) at += fs.writeSync(file, data, at, data.length - at, position + at);
+  } catch (cause) {
+    throw new Error(`cannot keep a result in the temporary folder until its turn: ${cause}`, { cause });
+  }
 }

@@ -1,3 +1,5 @@
+import { abortReason } from "../../../websocket/js/react-native.mjs";
+
 /** Yields the chunks of a response's body. Not every browser can iterate over a ReadableStream. */
 export async function* chunks(
   response: Response,
@@ -31,4 +33,47 @@ export function onAbort(signal: AbortSignal | null | undefined, listener: () => 
   if (signal?.aborted) listener();
   else signal?.addEventListener("abort", listener, { once: true });
   return () => signal?.removeEventListener("abort", listener);
+}
+
+/** Returns what `pending` gives, or rejects as soon as `signal` aborts. */
+export function abortable<T>(pending: T | Promise<T>, signal: AbortSignal | undefined): T | Promise<T> {
+  if (!signal) return pending;
+  return new Promise((resolve, reject) => {
+    const unlisten = onAbort(signal, () => reject(abortReason(signal)));
+    Promise.resolve(pending).then(resolve, reject).finally(unlisten);
+  });
+}
+
+// How long a request may go without a byte of its response. A wait is silent for at most 20 s.
+const MAX_SILENCE_MS = 45_000;
+
+/** Returns the JSON body of a response. It rejects if the connection hangs, but not if that is only slow. */
+export async function watchedJSON<T>(
+  send: (signal: AbortSignal) => Promise<Response>,
+  signal: AbortSignal | undefined,
+): Promise<T> {
+  const connection = new AbortController();
+  const unlisten = onAbort(signal, () => connection.abort(signal?.reason));
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  const restart = () => {
+    clearTimeout(timer);
+    timer = setTimeout(() => connection.abort(new TypeError("the connection to the node hangs")), MAX_SILENCE_MS);
+  };
+  try {
+    restart();
+    const response = await send(connection.signal);
+    clearTimeout(timer);
+    if (!response.body) return await response.json(); // React Native has no streams
+    const decoder = new TextDecoder();
+    let text = "";
+    restart();
+    for await (const chunk of chunks(response)) {
+      restart();
+      text += decoder.decode(chunk, { stream: true });
+    }
+    return JSON.parse(text);
+  } finally {
+    clearTimeout(timer);
+    unlisten();
+  }
 }

@@ -1,20 +1,19 @@
 import { AquiferError, isTransient } from "./error.js";
 import type { Job } from "./job.js";
-import { onAbort } from "./stream.js";
 
 export const MAX_IDS = 1000;
 export const LONG_WAIT_MS = 20_000;
 /** The timeout of a request that other jobs must soon join or follow. */
 export const SHORT_WAIT_MS = 100;
-// How long a node may need to find that the nodes of some jobs do not respond.
-const MAX_SEARCH_MS = 20_000;
 // After this much of the results that are read singly, the others wait for the next page.
 const LARGE_BYTES = 8 << 20;
 
-/** The requests of a wait. */
+/** What a wait needs of its client. */
 export interface WaitApi {
-  wait(body: { job_ids: string[]; timeout_ms: number }, signal: AbortSignal): Promise<Response>;
-  get(id: string, signal: AbortSignal | undefined): Promise<Job>;
+  /** Sends a request that needs no slot, and returns its response's body. */
+  json<T>(method: string, path: string, signal: AbortSignal | undefined, body?: object | string): Promise<T>;
+  /** How long a gateway in front of the node lets a wait last. */
+  gateway: { longestMs: number };
 }
 
 interface WaitResponse {
@@ -40,34 +39,35 @@ export function isTemporary(error: unknown): boolean {
   return error instanceof AquiferError ? isTransient(error) : !(error instanceof SyntaxError);
 }
 
+export function notFound(id: unknown): AquiferError {
+  return new AquiferError(404, { error: `job not found: ${String(id).slice(0, 64)}` });
+}
+
 /** Waits for some of the jobs. A failure of the request is the error of each. */
 export async function readPage(api: WaitApi, ids: string[], ms: number, signal?: AbortSignal): Promise<WaitPage> {
   const page: WaitPage = { jobs: new Map(), errors: new Map(), failed: false, pauseMs: 0 };
   let large = ids;
-  const connection = new AbortController();
-  const unlisten = onAbort(signal, () => connection.abort(signal?.reason));
-  const timer = setTimeout(() => connection.abort(new TypeError("the node has not responded")), ms + MAX_SEARCH_MS);
+  const timeout_ms = Math.ceil(Math.min(ms, api.gateway.longestMs));
+  const began = performance.now();
   try {
-    const response = await api.wait({ job_ids: ids, timeout_ms: Math.ceil(ms) }, connection.signal);
-    const body: WaitResponse = await response.json();
+    const body = await api.json<WaitResponse>("POST", "/jobs/wait", signal, { job_ids: ids, timeout_ms });
     for (const job of body.jobs) page.jobs.set(job.job_id, job);
-    for (const id of body.not_found) page.errors.set(id, new AquiferError(404, { error: `job not found: ${id}` }));
+    for (const id of body.not_found) page.errors.set(id, notFound(id));
     for (const [id, error] of Object.entries(body.unavailable)) page.errors.set(id, new AquiferError(503, { error }));
     large = body.too_large;
   } catch (error) {
     if (!(error instanceof AquiferError && error.status === 405)) {
+      const lasted = performance.now() - began;
+      if (lasted > 1000 && lasted <= timeout_ms && !signal?.aborted) api.gateway.longestMs = lasted / 2;
       return { ...page, errors: new Map(ids.map((id) => [id, error])), failed: true };
     }
     page.pauseMs = Math.min(ms, 500); // v0.12.0 is polled
-  } finally {
-    clearTimeout(timer);
-    unlisten();
   }
   let room = LARGE_BYTES;
   for (const id of large) {
     if (room < 0 || page.failed) break;
     try {
-      const job = await api.get(id, signal);
+      const job = await api.json<Job>("GET", `/jobs/${id}`, signal);
       if (job.status !== "queued") page.jobs.set(id, job);
       room -= job.result?.body.length ?? 0;
     } catch (error) {

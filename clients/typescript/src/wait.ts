@@ -1,11 +1,12 @@
 import { abortReason } from "../../../websocket/js/react-native.mjs";
-import { Backoff, sleep } from "./backoff.js";
+import { type Backoff, outage, sleep } from "./backoff.js";
 import type { Job } from "./job.js";
 import { onAbort } from "./stream.js";
 import {
   isTemporary,
   LONG_WAIT_MS,
   MAX_IDS,
+  notFound,
   readPage,
   SHORT_WAIT_MS,
   type WaitApi,
@@ -39,9 +40,10 @@ export class Waits {
 
   /** Returns a job once it has finished. */
   wait(id: string, signal: AbortSignal | undefined): Promise<Job> {
+    if (!/^[0-9a-f]{32}$/.test(id)) return Promise.reject(notFound(id)); // it could spoil the others' request
     let unlisten = () => {};
     return new Promise<Job>((resolve, reject) => {
-      const call: Call = { id, backoff: new Backoff(this.#reconnectTimeoutMs, signal), resolve, reject, leave() {} };
+      const call: Call = { id, backoff: outage(this.#reconnectTimeoutMs), resolve, reject, leave() {} };
       this.#enqueue(call);
       unlisten = onAbort(signal, () => {
         call.leave();

@@ -126,3 +126,19 @@ test("short requests queue for a limited number of connections", async () => {
   await Promise.all(rows(endpoint(), 300).map((job) => limited.submit({ ...job, delay_ms: 3_600_000 })));
   assert.equal(most, 128);
 });
+
+test("an abort ends a map whose input blocks, and a bad ID fails only its own wait", async () => {
+  const target = endpoint();
+  echo(target);
+  const abort = new AbortController();
+  const blocked = {
+    [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => abort.abort(new Error("left"))) }),
+  };
+  await assert.rejects(collect(client.map(blocked, { signal: abort.signal })), /left/);
+  const { job_id } = await client.submit(target.job());
+  const waits = ["x".repeat(70_000), job_id].map((id) => client.wait(id, { observe: true }));
+  assert.deepEqual(
+    (await Promise.allSettled(waits)).map((wait) => wait.status),
+    ["rejected", "fulfilled"],
+  );
+});

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"strconv"
@@ -215,6 +216,41 @@ func TestConcurrentWaitsShareRequests(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 	}, fixture.Takes(100_000, 1000))
+}
+
+// slowGateway ends a request after 10 s without a response, and delivers a body at 20 KB a second.
+type slowGateway struct{ http.RoundTripper }
+
+func (g slowGateway) RoundTrip(r *http.Request) (*http.Response, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
+	defer cancel()
+	resp, err := g.RoundTripper.RoundTrip(r.WithContext(ctx))
+	if err != nil {
+		return &http.Response{StatusCode: http.StatusGatewayTimeout, Body: http.NoBody}, nil //nolint:nilerr // as a gateway
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	out, in := io.Pipe()
+	go func() {
+		for part := range slices.Chunk(body, 20<<10) {
+			time.Sleep(time.Second)
+			if _, err := in.Write(part); err != nil || r.Context().Err() != nil {
+				break
+			}
+		}
+		in.CloseWithError(r.Context().Err())
+	}()
+	return &http.Response{StatusCode: resp.StatusCode, Body: out}, err
+}
+
+func TestWaitSurvivesAnImpatientGatewayAndASlowLink(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Reply(nodetest.Text(strings.Repeat("x", 1<<20)))
+		c, _ := client.New(s.Node.URL(), slowGateway{s.Transport("script.test")})
+		if j, err := c.Wait(t.Context(), s.Submit(fixture.NoWebhook, fixture.DelayedBy(5*time.Minute))); err != nil || len(j.Result.Body) != 1<<20 {
+			t.Errorf("the job is %s: %v", j.Status, err)
+		}
+	})
 }
 
 // rows returns jobs whose keys and bodies are their positions.

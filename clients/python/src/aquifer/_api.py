@@ -19,8 +19,6 @@ from ._steps import WAITS
 
 # The node writes to an event stream every 15 s.
 _MAX_SILENCE = 45.0
-# A node may need this long to find that the nodes of some jobs do not respond.
-_MAX_SEARCH = 20.0
 
 _json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
 
@@ -42,6 +40,8 @@ class API:
         self._base = str(url).rstrip("/")
         self._headers = {"X-Aqueduct-Token": token} if token else {}
         self.patience = patience
+        # The seconds for which a wait may be silent. read_page lowers it for a gateway that ends a wait early.
+        self.longest_wait = (http.timeout.read or math.inf) / 2
 
     def submit(self, job: Submission, durability: Durability | None) -> httpx2.Request:
         return self._post("/jobs", encode_job(job), durability)
@@ -55,7 +55,6 @@ class API:
     def wait(self, ids: list[str], timeout: float) -> httpx2.Request:
         body = _json({"job_ids": ids, "timeout_ms": math.ceil(1000 * timeout)})
         request = self._post("/jobs/wait", body.encode(), None)
-        request.extensions["timeout"]["read"] = timeout + _MAX_SEARCH
         if timeout:
             request.extensions[WAITS] = True
         return request

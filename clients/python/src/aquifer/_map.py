@@ -2,7 +2,8 @@
 
 import math
 import time
-from collections.abc import Callable, Generator
+import warnings
+from collections.abc import Callable, Generator, Mapping
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import islice
@@ -12,7 +13,7 @@ import httpx2
 
 from ._api import API, decode_batch, encode_job
 from ._errors import APIError, MapError
-from ._retry import Backoff, is_transient
+from ._retry import Outage, is_transient
 from ._schema import Durability, Job, Receipt, Submission
 from ._spool import Spool
 from ._steps import Step, Steps, T, send
@@ -41,7 +42,7 @@ class Next:
     """The step of reading the input. It gets a job, END, or the input's exception."""
 
 
-END = StopIteration()
+END = EOFError()
 
 
 def advance(steps: Generator[T, Any, None], outcome: object) -> T | None:
@@ -86,8 +87,8 @@ class Map:
         self._submitted = self._finished = self._failed = 0
         self._rejection: Exception | None = None  # of the last submission
         self._failure: Exception | None = None  # of the last wait
-        self._submitting = Backoff(api.patience)
-        self._waiting = Backoff(_RESTART_FACTOR * api.patience)
+        self._submitting = Outage(api.patience)
+        self._waiting = Outage(_RESTART_FACTOR * api.patience)
 
     def run(self) -> Generator[Step | Next | Job, Any, None]:
         turn = 0
@@ -122,9 +123,11 @@ class Map:
                 self._stop(self._read, None if job is END else job)
                 return
             try:
+                if not isinstance(job, Mapping):
+                    raise TypeError(f"a job must be a dict, got {job!r:.64}")
                 text = encode_job(job)
-            except (TypeError, ValueError, AttributeError) as error:
-                self._fail(self._read, f"it is not a job that JSON can encode: {error}", error)
+            except (TypeError, ValueError) as error:
+                self._fail(self._read, f"it cannot be sent as JSON: {error}", error)
                 return
             self._unsent.append(_Unsent(self._read, text))
             self._read += 1
@@ -163,7 +166,7 @@ class Map:
         if not self._unsent:
             self._batch_jobs = MAX_IDS
         if len(rejected) < len(batch):
-            self._submitting = Backoff(_RESTART_FACTOR * self._api.patience)
+            self._submitting = Outage(_RESTART_FACTOR * self._api.patience)
         for job, result in zip(batch, results, strict=True):
             self._record(job.position, result)
         self._postpone([error for _, error in rejected])
@@ -173,10 +176,13 @@ class Map:
             if not is_transient(result):
                 self._fail(position, result.message, result)
         elif result.get("payload_mismatch"):
-            self._fail(position, f"payload_mismatch: its key belongs to job {result['job_id']}, another request", None)
+            other = result["job_id"]
+            self._fail(position, f"payload_mismatch: its idempotency key belongs to job {other}, another request", None)
         elif position < self._end or not self._ordered:
             self._unfinished.setdefault(result["job_id"], []).append(position)
             self._submitted += 1
+            for warning in result.get("warnings", ()):  # Python shows each text once
+                warnings.warn(warning, stacklevel=1)
 
     def _postpone(self, errors: list[Exception]) -> None:
         """Schedule the next submission, or raise. A 429 is waited out for as long as it lasts."""
@@ -188,7 +194,7 @@ class Map:
         if not is_transient(error):
             raise error
         if full:
-            self._submitting = Backoff(_RESTART_FACTOR * self._api.patience)
+            self._submitting = Outage(_RESTART_FACTOR * self._api.patience)
         asked = error.retry_after if isinstance(error, APIError) else None
         self._send_at = time.monotonic() + max(1.0 if full else self._submitting.delay(error), asked or 0)
 

@@ -1,5 +1,6 @@
 """Which failures are retried, and for how long."""
 
+import math
 import random
 import time
 
@@ -23,6 +24,9 @@ def is_transient(error: Exception) -> bool:
 class Backoff:
     """The delays between failures, for at most patience seconds without progress."""
 
+    # One try costs at most this, so that a slow call survives a proxy that cuts idle connections repeatedly.
+    _MAX_COST = 5.0
+
     def __init__(self, patience: float) -> None:
         self._patience = patience
         self.reset()
@@ -37,10 +41,15 @@ class Backoff:
         """Return the seconds to wait before the next try, or raise error if the time is up."""
         now = time.monotonic()
         if self._failed_at is not None:
-            # One try costs at most 5 s, so that a slow call survives a proxy that cuts idle connections repeatedly.
-            self._left -= min(now - self._failed_at, 5.0)
+            self._left -= min(now - self._failed_at, self._MAX_COST)
         if self._left <= 0:
             raise error
         self._failed_at = now
         self._delay = min(2 * self._delay, 2.0)
         return self._delay * random.uniform(0.5, 1.0)
+
+
+class Outage(Backoff):
+    """A Backoff for requests to which the node responds in time. A try that hangs counts in full."""
+
+    _MAX_COST = math.inf

@@ -3,6 +3,7 @@
 import json
 import struct
 import tempfile
+from contextlib import suppress
 from typing import IO, cast
 
 from ._schema import Job
@@ -26,9 +27,16 @@ class Spool:
             self._memory[position] = job
             self._bytes += _size(job)
             return
-        index, data = self._files = self._files or (tempfile.TemporaryFile(), tempfile.TemporaryFile())  # noqa: SIM115
-        index.seek(position * _ENTRY.size)
-        index.write(_ENTRY.pack(data.seek(0, 2), data.write(json.dumps(job).encode())))
+        try:
+            self._files = self._files or (tempfile.TemporaryFile(), tempfile.TemporaryFile())  # noqa: SIM115
+            index, data = self._files
+            index.seek(position * _ENTRY.size)
+            index.write(_ENTRY.pack(data.seek(0, 2), data.write(json.dumps(job).encode())))
+            index.flush()
+            data.flush()
+        except OSError as error:
+            message = f"cannot keep a result until its turn: {error.strerror}"
+            raise OSError(error.errno, message, tempfile.gettempdir()) from error
         self._on_disk += 1
 
     def pop(self, position: int) -> Job | None:
@@ -53,7 +61,8 @@ class Spool:
     def close(self) -> None:
         """Delete the files."""
         for file in self._files or ():
-            file.close()
+            with suppress(OSError):  # a write has failed before
+                file.close()
         self._files = None
 
 

@@ -5,6 +5,7 @@ are in none. The other calls sleep until their job has an outcome, or until it i
 """
 
 import math
+import re
 import threading
 import time
 from collections.abc import Callable, Generator
@@ -13,13 +14,14 @@ from itertools import islice
 from typing import Any
 
 from ._api import API
-from ._retry import Backoff, is_transient
+from ._retry import Outage, is_transient
 from ._schema import Job
 from ._steps import Step
-from ._wait_page import LONG_WAIT, MAX_IDS, SHORT_WAIT, WaitPage, read_page
+from ._wait_page import LONG_WAIT, MAX_IDS, SHORT_WAIT, WaitPage, not_found, read_page
 
 # How many open requests may have fewer than MAX_IDS jobs. The last of them is short, so that a new job soon joins one.
 _MAX_PARTIAL = 4
+_JOB_ID = re.compile("[0-9a-f]{32}")
 
 
 @dataclass(frozen=True)
@@ -33,7 +35,7 @@ class Park:
 class _Call:
     job_id: str
     wake: Callable[[], None]
-    backoff: Backoff
+    backoff: Outage
     outcome: Job | Exception | None = None
     error: Exception | None = None  # the transient error of its last request
     left: bool = False
@@ -53,8 +55,10 @@ class Waits:
         self, job_id: str, timeout: float | None, wake: Callable[[], None]
     ) -> Generator[Step | Park | Job, Any, None]:
         """Yield steps, and then the finished job. wake must end the current Park, or else the next one."""
+        if not _JOB_ID.fullmatch(job_id):
+            raise not_found(job_id)  # it could spoil the request of the other calls
         deadline = math.inf if timeout is None else time.monotonic() + timeout
-        call = _Call(job_id, wake, Backoff(self._api.patience))
+        call = _Call(job_id, wake, Outage(self._api.patience))
         with self._lock:
             self._idle[call] = None
         try:
@@ -65,7 +69,7 @@ class Waits:
                     yield from self._request(calls, left)
                 elif left > 0:
                     yield Park(min(left, 3600))
-                elif timeout is not None and timeout < 2 * SHORT_WAIT:  # no request may have covered the job yet
+                if left == 0 and not (call.outcome or call.error):  # no page may have had room for the job
                     call.outcome = (yield from read_page(self._api, [job_id], 0)).jobs.get(job_id, call.outcome)
                 if isinstance(call.outcome, Exception):
                     raise call.outcome.with_traceback(None)  # other calls raise it too

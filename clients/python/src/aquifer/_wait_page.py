@@ -1,5 +1,6 @@
 """One request to POST /jobs/wait, with the reads that complete it."""
 
+import time
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -31,17 +32,20 @@ def read_page(api: API, ids: list[str], timeout: float) -> Steps[WaitPage]:
     """Wait for some of the jobs. A failure of the request is the error of each."""
     page = WaitPage()
     body: dict[str, Any]
+    began = time.monotonic()
     try:
-        response = yield from send(api.wait(ids, timeout))
+        response = yield from send(api.wait(ids, min(timeout, api.longest_wait)))
         if response.status_code == 405:  # v0.12.0 is polled
             body = {"jobs": [], "not_found": [], "unavailable": {}, "too_large": ids}
             page.pause = min(timeout, 0.5)
         else:
             body = decode(response, "not_found")
     except (httpx2.TransportError, APIError) as error:
+        if (lasted := time.monotonic() - began) > 1:
+            api.longest_wait = min(api.longest_wait, lasted / 2)
         return WaitPage(errors=dict.fromkeys(ids, error), failed=True)
     page.jobs = {job["job_id"]: job for job in body["jobs"]}
-    page.errors = {i: _error(404, f"job not found: {i}") for i in body["not_found"]}
+    page.errors = {i: not_found(i) for i in body["not_found"]}
     page.errors |= {i: _error(503, why) for i, why in body["unavailable"].items()}
     room = _LARGE_BYTES
     for job_id in body["too_large"]:
@@ -60,6 +64,10 @@ def read_page(api: API, ids: list[str], timeout: float) -> Steps[WaitPage]:
     # Each request repeats the unfinished IDs. While few jobs finish, a short pause lets them share a request.
     page.pause += 40e-6 * max(len(ids) - 10 * len(page.jobs), 0)
     return page
+
+
+def not_found(job_id: str) -> APIError:
+    return _error(404, f"job not found: {job_id:.64}")
 
 
 def _error(status: int, message: str) -> APIError:
