@@ -281,7 +281,9 @@ class AsyncClient:
             while (step := advance(steps, outcome)) is not None:
                 if isinstance(step, Next):
                     try:
-                        outcome = next(source, END) if isinstance(source, Iterator) else await anext(source, END)
+                        outcome = next(source, END) if isinstance(source, Iterator) else await anext(source)
+                    except StopAsyncIteration:
+                        outcome = END
                     except Exception as error:  # noqa: BLE001 - it is raised after the results before it
                         outcome = error
                 elif isinstance(step, dict):
