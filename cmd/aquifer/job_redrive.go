@@ -126,7 +126,7 @@ func (*redriveCommand) examples() string {
   aquifer job redrive --webhook-only --webhook rejected --receiver app.example.com
 
 The ids of the new jobs are written to standard output. A job is redriven once, and a filter skips
-reruns that got a 2xx, so the command can be run again.
+reruns that have worked, so the command can be run again.
 Without --status or --response-status, a filter selects only failed jobs.
 Failed jobs stay for up to 14 days, so limit a filter with --since. aquifer job list previews it.
 `

@@ -32,6 +32,9 @@ func (c *userCommand) Run(p *process, node *client.Client) error {
 		if err != nil {
 			return fail(exitUsage, "--at must be a time such as 14:05 or '2026-01-31 14:05', got %q", c.At)
 		}
+		if text != c.At && at.After(time.Now()) { // the latest such time was yesterday
+			at = at.AddDate(0, 0, -1)
+		}
 		before = at.Add(time.Minute)
 	}
 	t, err := node.Timeline(context.Background(), string(c.ID), before, c.Limit)
@@ -54,7 +57,7 @@ func (c *userCommand) Run(p *process, node *client.Client) error {
 
 func printTimeline(out io.Writer, t client.Timeline) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "TIME\tID\tREGION\tSTATUS\tRESPONSE\tTOOK\tWAITED\tFOR\tCALL")
+	fmt.Fprintln(w, "TIME ("+time.Now().Format("MST")+")\tID\tREGION\tSTATUS\tRESPONSE\tTOOK\tWAITED\tFOR\tCALL")
 	for _, e := range t.Entries {
 		if j := e.Job; j != nil {
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%v\t%s\t%s\n", formatDate(e.At), j.JobID, cmp.Or(printable(j.Region), "-"),

@@ -135,7 +135,7 @@ func (c *Client) CancelMatchingFunc(ctx context.Context, q Query, queued func(we
 }
 
 // RedriveMatching redrives the finished jobs that match q as the caller iterates, and yields the receipts of the new jobs. Without
-// Status and ResponseStatus it selects failed jobs. It skips jobs that have been redriven before, reruns that got a 2xx, and
+// Status and ResponseStatus it selects failed jobs. It skips jobs that have been redriven before, reruns that have worked, and
 // cancelled jobs unless Reason selects them. Errors are as for CancelMatching.
 func (c *Client) RedriveMatching(ctx context.Context, q Query, changes HeaderChanges) iter.Seq2[Receipt, error] {
 	q.Scope = cmp.Or(q.Scope, ScopeRegion) // the default of v0.12.0 is ScopeNode

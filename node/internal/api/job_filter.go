@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"maps"
+	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -219,12 +220,18 @@ func (c conditions) matchesReceiver(j *job.Job) bool {
 
 // mayRedrive reports whether a redrive by filter may rerun a job. A cancelled job qualifies only if the filter names its reason,
 // and so does one that has run but lost its result. The jobs of a batch never do, because the batch would not get the new result.
-// Neither does a rerun that got a 2xx, which a repeat of its filter would otherwise select.
+// Neither does a rerun that has worked, which a repeat of its filter would otherwise select.
 func (c conditions) mayRedrive(s job.Snapshot) bool {
 	st, inBatch := s.State, s.Job.Request.BatchLine != nil || s.Job.IsRecord()
-	if !s.Job.RedriveOf.IsZero() && st.Phase() == job.Completed && st.Succeeded() {
+	if !s.Job.RedriveOf.IsZero() && hasWorked(st.Phase(), s.Job.Request.Method, st.ResponseStatus()) {
 		return false
 	}
 	return st.Phase().Ended() && st.RedrivenAs.IsZero() && !s.Job.Voided(st) && s.Job.Request.Withheld == nil && !inBatch &&
 		!s.Job.IsNotification() && (c.reason != "" || !st.Cancelled()) && (st.Reason != job.ReasonResultLost || c.reason == job.ReasonResultLost)
+}
+
+// hasWorked reports whether a finished job has had its effect. A 404 to a DELETE shows that too.
+func hasWorked(status job.Status, method string, response int) bool {
+	gone := response == http.StatusNotFound || response == http.StatusGone
+	return status == job.Completed && (response < http.StatusBadRequest || gone && method == http.MethodDelete)
 }

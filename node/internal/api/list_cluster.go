@@ -52,9 +52,9 @@ func (h *handler) selectInScope(ctx context.Context, f jobFilter) (selection, er
 		},
 	})
 	found := mergePages(result.All(), f.query.Limit)
-	if f.redrivable { // v0.12.0 lists the reruns that got a 2xx
+	if f.redrivable { // v0.12.0 lists the reruns that have worked
 		found.jobs = slices.DeleteFunc(found.jobs, func(j selected) bool {
-			return j.summary.RedriveOf != "" && j.summary.Status == job.Completed && j.summary.ResponseStatus/100 == 2
+			return j.summary.RedriveOf != "" && hasWorked(j.summary.Status, j.summary.Method, j.summary.ResponseStatus)
 		})
 	}
 	found.skipped = append(found.skipped, skippedOf(result.Missing)...)

@@ -124,7 +124,7 @@ func (l *tenantQueue) countPass() {
 // queued returns the number of jobs that wait in l. If some are only on disk, it includes the scheduled retries.
 func (l *tenantQueue) queued() int {
 	if l.more {
-		return len(l.window) + int(l.backlog-l.tracked)
+		return len(l.window) + int(max(l.backlog-l.tracked, 0)) // tracked counts a sibling Place too
 	}
 	return len(l.window) + int(l.inTree)
 }

@@ -16,8 +16,8 @@ import (
 const (
 	// maxGap is how many columns may be missing before the empty cells at the end of a row.
 	maxGap = 16
-	// A table may span freeArea cells, and areaPerCell more for each cell that the file has.
-	freeArea    = 2 << 20
+	// The library may fill freeArea cells, and areaPerCell more for each cell that the file has.
+	freeArea    = 16 << 20
 	areaPerCell = 64
 )
 
@@ -48,14 +48,15 @@ func sheetPart(book *excelize.File, sheet string) (name string, content []byte) 
 	return name, parts[name]
 }
 
-// dropFarCells removes the empty cells that follow a row's values after a gap. It returns an error if a value is so far
-// from the others that the table would be nearly all gaps.
-func dropFarCells(book *excelize.File, sheet string) error {
+// dropFarCells removes the empty cells that follow a row's values after a gap. It returns an error if the gaps before
+// far values would not fit into memory. unwritable is the same for an output whose columns follow the farthest value.
+func dropFarCells(book *excelize.File, sheet string) (unwritable, _ error) {
 	name, content := sheetPart(book, sheet)
 	var (
 		kept               []byte // content[:copied], without those cells
 		copied, cut        int64  // cut is where they start in the current row, or 0
 		rows, cells        int
+		filled, reach      int // the cells of all rows up to their last values, and those of the current row
 		line, column, wide int
 		farthest           string
 	)
@@ -72,7 +73,7 @@ func dropFarCells(book *excelize.File, sheet string) error {
 		switch start, _ := token.(xml.StartElement); start.Name.Local {
 		case "row":
 			rows++
-			line, column = line+1, 0
+			line, column, reach = line+1, 0, 0
 		case "c":
 			cells++
 			previous := column
@@ -80,19 +81,26 @@ func dropFarCells(book *excelize.File, sheet string) error {
 				cut = at
 			}
 		case "v", "f", "is":
+			filled += max(column-reach, 0)
+			reach = max(reach, column)
 			if cut = 0; column > wide {
 				wide = column
 				farthest, _ = excelize.CoordinatesToCellName(column, line)
 			}
 		}
 	}
-	if rows*wide > freeArea+areaPerCell*cells {
-		return fmt.Errorf("%w, got a value in %s, far from the others; delete it", errFarValue, farthest)
+	most := freeArea + areaPerCell*cells
+	if filled > most {
+		return nil, fmt.Errorf("%w, got values as far as %s; move them beside the others", errFarValue, farthest)
+	}
+	if rows*wide > most {
+		unwritable = invalid("an .xlsx output must span at most %d cells, got %d rows and a value in %s; "+
+			"move that beside the others, or name a CSV file", most, rows, farthest)
 	}
 	if copied > 0 {
 		book.Pkg.Store(name, append(kept, content[copied:]...))
 	}
-	return nil
+	return unwritable, nil
 }
 
 // positionOf returns the position that a cell states, or else the given one.

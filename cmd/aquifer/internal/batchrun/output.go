@@ -47,6 +47,9 @@ func (in *input) chooseFormat(src source, o Options) error {
 		f := src.outputFormat(o.Output)
 		in.format, actual = f, f.kind
 		columns = len(f.ownColumns())
+		if sheet, ok := src.table.(*workbookReader); ok && actual == workbookFile && sheet.unwritable != nil {
+			return sheet.unwritable
+		}
 	}
 	_, notFound := os.Stat(o.Output)
 	switch {

@@ -40,6 +40,7 @@ type workbookReader struct {
 	merges  map[int][]merge // by their first line
 	merged  []merge         // those that reach the current row
 
+	unwritable   error    // why the sheet cannot get columns for results, or nil
 	needed       []string // the columns whose formulas must have values
 	uncalculated bool     // the program that wrote the file has left its formulas to the spreadsheet
 	zeroFormula  string   // the name of a cell whose 0 may be a placeholder
@@ -61,8 +62,9 @@ func newWorkbookReader(file io.Reader, columns []string) (*workbookReader, error
 		}
 		rows, err := firstRows(book, sheet)
 		header := findHeader(rows, columns)
+		var unwritable error
 		if err == nil && header > 0 {
-			if err = dropFarCells(book, sheet); err == nil {
+			if unwritable, err = dropFarCells(book, sheet); err == nil {
 				rows, err = book.GetRows(sheet)
 			}
 		}
@@ -72,6 +74,7 @@ func newWorkbookReader(file io.Reader, columns []string) (*workbookReader, error
 		if header > 0 {
 			r := &workbookReader{book: book, sheet: sheet, rows: rows, header: header, line: header, names: rows[header-1]}
 			r.formats = newNumberFormats(book)
+			r.unwritable = unwritable
 			if calc, _ := book.GetCalcProps(); calc.FullCalcOnLoad != nil {
 				r.uncalculated = *calc.FullCalcOnLoad
 			}

@@ -139,12 +139,19 @@ func TestEmptyCellsFarFromTheTableAreNotLoaded(t *testing.T) {
 }
 
 func TestAStrayValueIsNamedBeforeAnythingIsSent(t *testing.T) {
-	for rows, want := range map[int]string{1: "got 16389; delete", 1000: "got a value in XFD2"} {
+	for rows, want := range map[int]string{1: "got 16389; delete", 1100: "a value in XFD2"} {
 		input := farWorkbook(rows, func(book *excelize.File, _ string) { _ = book.SetCellStr("Sheet1", "XFD2", "x") })
 		o := optionsFor(t, input, summarize)
 		o.Output += ".xlsx"
 		if _, err := DryRun(t.Context(), o); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%d rows: got %v, want %q", rows, err, want)
 		}
+	}
+}
+
+func TestANoteBesideALongTableDoesNoHarm(t *testing.T) {
+	input := farWorkbook(3000, func(book *excelize.File, _ string) { _ = book.SetCellStr("Sheet1", "AMJ3", "a note") })
+	if r, err := newWorkbookReader(strings.NewReader(input), []string{"text"}); err != nil || r.unwritable != nil {
+		t.Errorf("got %v", err)
 	}
 }

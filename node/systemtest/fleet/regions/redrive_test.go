@@ -111,7 +111,7 @@ func TestRepeatedFilterSelectsOnlyTheRerunsThatHaveFailed(t *testing.T) {
 		for _, step := range []struct {
 			selects      job.Status
 			status, want int
-		}{{job.Completed, 404, len(ids)}, {job.Failed, 200, len(ids)}, {job.Completed, 200, 0}} {
+		}{{job.Completed, 404, len(ids)}, {job.Failed, 303, len(ids)}, {job.Completed, 200, 0}} {
 			q := client.Query{Status: step.selects, Scope: client.ScopeFleet}
 			w.target.Reply(nodetest.Status(step.status))
 			got, _ := collect(t, w.ord[0].Client().RedriveMatching(t.Context(), q, client.HeaderChanges{}))

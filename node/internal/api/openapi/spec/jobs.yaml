@@ -239,7 +239,7 @@ components:
     Redrivable:
       name: redrivable
       in: query
-      description: Selects the finished jobs that have their request and were not redriven, except reruns that got a 2xx. Cancelled jobs match only if `reason` selects them.
+      description: Selects the finished jobs that have their request and were not redriven, except reruns that completed with a 2xx, a 3xx, or a 404 or 410 to a DELETE. Cancelled jobs match only if `reason` selects them.
       schema: {type: boolean, enum: [true]}
     Scope:
       name: scope

@@ -18,7 +18,8 @@ const cancel = {
 
 const redrive = (status, reason) => ({
   title: `Redrive the ${status} jobs that match?`,
-  text: ["Each runs again as a new job. Jobs that were already redriven, and reruns that got a 2xx, are skipped.",
+  text: ["Each runs again as a new job. Jobs that were already redriven, reruns that have worked, and lines of batches are skipped.",
+    reason && " A cancelled job keeps a start time that is still in the future.",
     status === "failed" && !reason && " So are cancelled jobs, unless you filter by the reason “cancelled”."],
   submit: `Redrive ${status} jobs`, verb: "redriven", noun: "job",
   path: "jobs/redrive", list: "redriven",
