@@ -50,7 +50,7 @@ type Client struct {
 	transport http.RoundTripper
 	slots     chan struct{} // a semaphore for short requests; nil with the caller's own transport
 	owners    *ownerCache
-	waits     waits
+	waits     *waits
 }
 
 // New returns a client of the node at baseURL, such as http://localhost:8080. If transport is nil, the client uses
@@ -66,11 +66,13 @@ func New(baseURL string, transport http.RoundTripper) (*Client, error) {
 		transport = defaultTransport()
 		slots = make(chan struct{}, maxShortRequests)
 	}
-	return &Client{
+	c := &Client{
 		MaxBytes: DefaultMaxBytes, Reconnects: DefaultReconnects,
 		Token: strings.TrimSpace(os.Getenv(TokenVariable)), //nolint:forbidigo // a client is not configured by node.FromEnv
 		base:  strings.TrimSuffix(u.String(), "/"), transport: transport, slots: slots, owners: new(ownerCache),
-	}, nil
+	}
+	c.waits = &waits{client: c}
+	return c, nil
 }
 
 const maxShortRequests = 256

@@ -42,8 +42,12 @@ func (c *Client) WaitFunc(ctx context.Context, id string, done func(Job, error))
 		return
 	}
 	call := &waitCall{id: id, done: done}
-	c.waits.mu.Lock()
-	defer c.waits.mu.Unlock()
+	w := c.waits
+	if w.client != c { // c is a copy, which may have another token
+		w = &waits{client: c}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	call.stop = context.AfterFunc(ctx, func() {
 		call.left.Store(true)
 		if r := call.request.Swap(nil); r != nil && r.calls.Add(-1) == 0 {
@@ -51,12 +55,13 @@ func (c *Client) WaitFunc(ctx context.Context, id string, done func(Job, error))
 		}
 		done(Job{}, ctx.Err())
 	})
-	c.waits.idle = append(c.waits.idle, call)
-	c.startWaits()
+	w.idle = append(w.idle, call)
+	w.start()
 }
 
 // waits is the state of a client's shared requests.
 type waits struct {
+	client  *Client
 	longest atomic.Int64 // the time.Duration that a gateway lets a wait last; 0 if unknown
 
 	mu      sync.Mutex
@@ -80,9 +85,8 @@ type waitRequest struct {
 	cancel context.CancelFunc
 }
 
-// startWaits sends the requests that the idle calls may have. The caller holds waits.mu.
-func (c *Client) startWaits() {
-	w := &c.waits
+// start sends the requests that the idle calls may have. The caller holds w.mu.
+func (w *waits) start() {
 	for len(w.idle) >= job.MaxBatchJobs || len(w.idle) > 0 && w.partial < maxPartial {
 		n := min(len(w.idle), job.MaxBatchJobs)
 		calls := slices.Clone(w.idle[:n])
@@ -95,14 +99,14 @@ func (c *Client) startWaits() {
 			}
 		}
 		go func() {
-			unfinished := c.waitFor(calls, timeout)
+			unfinished := w.client.waitFor(calls, timeout)
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			if partial {
 				w.partial--
 			}
 			w.idle = append(w.idle, unfinished...)
-			c.startWaits()
+			w.start()
 		}()
 	}
 }
