@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/version"
@@ -178,6 +179,10 @@ func (w *reportWiring) checks(ctx context.Context) diagnosis.Checks {
 		}
 	}
 	c.DownHosts = w.jobs.targets.DownHosts(self.ID)
+	for i, h := range c.DownHosts {
+		c.DownHosts[i].Routes = w.currentRoutes().NamesAt(h.Host)
+		c.DownHosts[i].Local = !w.limits.pauses.Alone() && !w.limits.pauses.Shares(h.Host)
+	}
 	for _, route := range w.via.Load().Down() {
 		if !w.limits.policy.Paused(route.Host()) {
 			c.DownRoutes = append(c.DownRoutes, route.Name)
@@ -204,6 +209,9 @@ func (w *reportWiring) conditions(ctx context.Context) (all []diagnosis.Conditio
 		if o.Pool != "" {
 			c.Route = w.currentRoutes().NameOfPool(o.Pool)
 		} else if o.Kind == "paused" {
+			table := w.currentRoutes()
+			runsElsewhere := func(route string) bool { return w.via.Load().RemoteOwner(table[route]) != "" }
+			c.HostRoutes = strings.Join(slices.DeleteFunc(table.NamesAt(o.Name), runsElsewhere), " ")
 			for _, t := range w.jobs.targets.Target(o.Name) {
 				c.Jobs += t.Backlog
 			}

@@ -225,12 +225,12 @@ func TestThePauseOfAHostChangesOnlyWhatItNames(t *testing.T) {
 	p.see("Resumed api.example.com", "backend gpu of route llm has the same address, and is still paused")
 	n.wantPausedBackends("llm/gpu")
 
-	p.intercept(`(url, options, send) => url.includes("fleet/health") ? Response.json({down_hosts: [{partial: true,
+	p.intercept(`(url, options, send) => url.includes("fleet/health") ? Response.json({down_hosts: [{partial: true, routes: ["api"],
 		host: "api.example.com", target: "http://api.example.com", jobs: 5, webhooks: 0, since: 1, until: 2, nodes: ["a"]}]})
 		: send()`)
 	p.visit("#/")
 	p.press(".notice .actions button")
-	p.see("Only a path is down", "the calls of its routes")
+	p.see("Only a path is down", "the calls of the route api")
 	n.expect("GET", "/targets/api.example.com", `"state":"running"`)
 	p.confirm("Paused api.example.com and its route api")
 }
@@ -281,7 +281,7 @@ func TestPausedJobsCountAfterARestart(t *testing.T) {
 	a.submitAsMany(10, s)
 	p.see("at n0, n1: 100 jobs")
 	p.press(`[aria-label="Pause it: api.example.com"]`)
-	p.see("Paused api.example.com")
+	p.confirm("Paused api.example.com")
 
 	b.stop()
 	var err error

@@ -119,7 +119,7 @@ func TestTheOverviewAgreesWithStatusAtEachScope(t *testing.T) {
 	}
 
 	p.press(`[aria-label="Pause it in all regions: api.example.com"]`)
-	p.see("Notice: api.example.com was paused")
+	p.confirm("Notice: api.example.com was paused")
 	p.agreeWithStatus(binary, client.ScopeFleet, all...)
 	ams[1].stop()
 	p.inspect("fleet-incomplete", "#/", "No data from ams-2", "Overview of 3 nodes")

@@ -29,6 +29,8 @@ type DownHost struct {
 	Until    int64    `json:"until"` // when the work begins to fail
 	Error    string   `json:"error,omitempty"`
 	Nodes    []string `json:"nodes"`
+	Routes   []string `json:"routes,omitempty"` // to the host
+	Local    bool     `json:"local,omitzero"`   // another server at each node, so a pause covers only one
 }
 
 // Notice is a state that may be intended. Only Kind and Text are always set.

@@ -14,6 +14,8 @@ type Route struct {
 	Summary string `json:"summary"`
 	// Down is set if no backend works for some node.
 	Down bool `json:"down,omitzero"`
+	// Failing is set if most recent requests have failed.
+	Failing bool `json:"failing,omitzero"`
 	// OverloadedSince is in Unix ms, or 0 while the route keeps up.
 	OverloadedSince int64 `json:"overloaded_since,omitzero"`
 	Waiting         int   `json:"waiting"`
@@ -69,6 +71,8 @@ type Counts struct {
 	Sent     int64 `json:"sent"`     // that have reached a backend
 	GaveUp   int64 `json:"gave_up"`  // whose client has left after at least a second without a response
 	Rejected int64 `json:"rejected"` // by the node, at one of its limits
+	// Failed counts those that have got a status of 5xx from a backend, or an error in place of its response.
+	Failed int64 `json:"failed,omitzero"`
 	// Delayed and WaitSeconds cover the other requests: those that have waited at least a second, and the sum of all waits.
 	Delayed     int64   `json:"delayed"`
 	WaitSeconds float64 `json:"wait_seconds"`
@@ -86,6 +90,7 @@ func (c *Counts) Add(other *Counts) {
 	c.Sent += other.Sent
 	c.GaveUp += other.GaveUp
 	c.Rejected += other.Rejected
+	c.Failed += other.Failed
 	c.Delayed += other.Delayed
 	c.WaitSeconds += other.WaitSeconds
 	c.BackendSeconds += other.BackendSeconds

@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/stats"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
@@ -70,6 +71,9 @@ func (h *handler) listRoutes(w http.ResponseWriter, r *http.Request) int {
 		list.Routes[i].Listen = s.Route.Listen
 		list.Routes[i].Down = s.Down
 		list.Routes[i].Paused, _ = h.Targets.PauseState(s.Route.Host())
+		if _, local := h.Via.Owner(s.Route.Name); h.Cluster != nil && !local { // this node's own pause is not enough
+			list.Routes[i].Paused = slices.ContainsFunc(paused, func(v pauses.View) bool { return v.Pool == s.Route.Host() })
+		}
 		list.Routes[i].OwnerID, list.Routes[i].InFlight = s.Owner, s.InFlight
 		list.Routes[i].PromptCache = promptCacheViewOf(s.PromptCache)
 		list.Routes[i].Backends = backendViewsOf(s.Backends, user == "")
@@ -103,6 +107,7 @@ func (h *handler) useOwnersHealth(ctx context.Context, views []routeView) {
 				continue
 			}
 			v.Down = v.Down || owned.Down
+			v.Paused = v.Paused || owned.Paused
 			for _, b := range owned.Backends {
 				at := slices.IndexFunc(v.Backends, func(own backendView) bool { return own.Name == b.Name })
 				if at >= 0 && b.Health != stats.Unknown {

@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -47,12 +46,33 @@ func (h *handler) hostName(host string) string {
 	if h.Via == nil {
 		return host
 	}
-	table := h.Via.Routes()
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(table)), func(n string) bool { return table[n].Host() != host })
+	names := h.Via.Routes().NamesAt(host)
 	if len(names) == 0 {
 		return host
 	}
 	return host + " and its route " + strings.Join(names, ", route ")
+}
+
+// routesOfNode names the routes that a change of a host at only this node reaches. It warns of the others.
+func (h *handler) routesOfNode(list *targetList, q pauseRequest) (changed []string) {
+	if h.Via == nil {
+		return nil
+	}
+	for _, name := range h.Via.Routes().NamesAt(q.host) {
+		owner, local := h.Via.Owner(name)
+		switch {
+		case local || h.Cluster == nil:
+			changed = append(changed, "route "+name+h.place(fanout.Region))
+			continue
+		case owner == "":
+			changed = append(changed, "route "+name+" for the users that this node owns")
+		}
+		if q.paused {
+			list.warnf("only_this_node", "route %s still gets calls through %s (aquifer targets pause %[1]s stops them)",
+				name, cmp.Or(owner, "the other nodes"))
+		}
+	}
+	return changed
 }
 
 func stateOf(v pauses.View) client.BackendState {
@@ -80,7 +100,7 @@ func (h *handler) describePause(list *targetList, q pauseRequest, before []pause
 	}
 	var changed []string
 	if list.OnlyThisNode {
-		changed = append(changed, h.hostName(q.host)+h.place(fanout.Node))
+		changed = append([]string{q.host + h.place(fanout.Node)}, h.routesOfNode(list, q)...)
 	} else if q.host != "" {
 		changed = append(changed, h.hostName(q.host)+h.place(reach))
 	}
@@ -91,7 +111,8 @@ func (h *handler) describePause(list *targetList, q pauseRequest, before []pause
 	}
 	list.Summary = map[bool]string{true: "Paused ", false: "Resumed "}[q.paused] + strings.Join(changed, ", and ") + "."
 	if list.OnlyThisNode && cmp.Or(q.scope, fanout.Node) != fanout.Node {
-		list.warnf("only_this_node", "%s is another server at each node, so its pause covers only this one", q.host)
+		rest := map[bool]string{true: "the others still send it their jobs", false: "any pause at the others remains"}
+		list.warnf("only_this_node", "%s is another server at each node, so %s", q.host, rest[q.paused])
 	}
 	list.warnOfMissingNodes()
 	list.Warnings = append(list.Warnings, seen.RegionWarnings(q.paused)...)

@@ -20,7 +20,7 @@ func (s *Service) isDown(route *routing.Route) bool {
 	unreachable := s.traffic.of(route.Name).Unreachable(time.Now())
 	if route.Pool == "" {
 		view, _, _ := s.cfg.Queue.View(route.Target(), 0) // zero for an unused target
-		return unreachable || !view.Held.Since.IsZero() && view.Held.Partial == 0
+		return unreachable || !view.Held.Since.IsZero() && view.Held.Partial == 0 && s.callsSuffer(route)
 	}
 	if s.cfg.Cluster != nil && !unreachable {
 		if owner, local := s.cfg.Cluster.RouteOwner(route.Name); owner != "" && !local {
@@ -31,6 +31,15 @@ func (s *Service) isDown(route *routing.Route) bool {
 		return b.Region != "" || b.Paused
 	})
 	return len(local) > 0 && !slices.ContainsFunc(local, func(b stats.Backend) bool { return b.Health.Works() })
+}
+
+// callsSuffer reports whether a route's calls wait or fail at this node. Held jobs alone may mean that one path is down.
+func (s *Service) callsSuffer(route *routing.Route) bool {
+	if s.traffic.of(route.Name).LatestFailed(time.Now()) {
+		return true
+	}
+	waiting, _ := s.activeCalls()
+	return len(waiting[route.Name]) > 0
 }
 
 // couldNotConnect reports whether err is that of a call for which no backend has accepted a connection.

@@ -124,12 +124,17 @@ func (s *Service) Load(route *routing.Route) (load hop.Load) {
 	return load
 }
 
+// Owner is Cluster.RouteOwner for a node that may have no cluster.
+func (s *Service) Owner(route string) (id string, local bool) {
+	if s.cfg.Cluster == nil {
+		return "", false
+	}
+	return s.cfg.Cluster.RouteOwner(route)
+}
+
 // RemoteOwner returns the ID of the route's owner if that is another node, and otherwise "".
 func (s *Service) RemoteOwner(route *routing.Route) string {
-	if s.cfg.Cluster == nil {
-		return ""
-	}
-	if owner, local := s.cfg.Cluster.RouteOwner(route.Name); !local {
+	if owner, local := s.Owner(route.Name); !local {
 		return owner
 	}
 	return ""

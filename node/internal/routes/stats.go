@@ -45,9 +45,7 @@ func (s *Service) Stats(user string) []Stats {
 	all := make([]Stats, 0, len(table))
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		route := Stats{Route: table[name], Down: s.isDown(table[name])}
-		if s.cfg.Cluster != nil {
-			route.Owner, _ = s.cfg.Cluster.RouteOwner(name)
-		}
+		route.Owner, _ = s.Owner(name)
 		target := route.Route.Target()
 		forecast := s.cfg.Queue.Forecast(target)
 		rows := s.recorders.of(name).Rows(user, stats.Active{Waiting: waiting[name], InFlight: inFlight[name]})

@@ -3,6 +3,7 @@ package routes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"net/http"
 	"strings"
@@ -40,6 +41,8 @@ func (w *waiter) noteOutcome(ctx context.Context, res Result, err error) {
 	w.traffic.Left, w.traffic.Rejected = ctx.Err() != nil && res.Response == nil, res.rejected(err)
 	w.traffic.Responded = res.Response != nil
 	w.traffic.Unreached = err != nil && couldNotConnect(err)
+	_, noResponse := errors.AsType[*TargetError](err)
+	w.traffic.Failed = noResponse || res.Response != nil && res.Response.Status >= http.StatusInternalServerError
 }
 
 // recordTraffic counts a request that has ended. guest is nil unless it is a web request that was queued.

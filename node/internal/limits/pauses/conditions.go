@@ -52,6 +52,8 @@ func (s *Service) InEffect(overrides map[string]store.Override) (all []Condition
 				if _, isPool := job.PoolOfHost(host); isPool || isLoopback(host) { // its servers differ by region
 					c.Reach = string(fanout.Region)
 				}
+			case isLoopback(host) && rs[routeKey(host)].Paused:
+				c.Reach = string(fanout.Region)
 			case isLoopback(host):
 				c.Reach = string(fanout.Node)
 			}

@@ -45,6 +45,7 @@ type Request struct {
 	Rejected   bool
 	Responded  bool // a backend has
 	Unreached  bool // no backend has accepted a connection
+	Failed     bool // with a status of 5xx, or without a response
 }
 
 // interval counts the requests that have ended in one intervalTime.
@@ -65,6 +66,7 @@ type Recorder struct {
 
 	unreached   int // the requests that were Unreached since the latest response
 	unreachedAt time.Time
+	failedAt    time.Time // zero if a later request has succeeded
 }
 
 // Record counts a request, and returns the label of its kind. If watch is set, the caller must call Check after CheckInterval.
@@ -77,6 +79,11 @@ func (r *Recorder) Record(q *Request, now time.Time) (kind string, watch bool) {
 	} else if q.Unreached {
 		r.unreached++
 		r.unreachedAt = now
+	}
+	if q.Failed {
+		r.failedAt = now
+	} else if q.Responded {
+		r.failedAt = time.Time{}
 	}
 	label := r.labels.of(q)
 	switch {
@@ -105,10 +112,20 @@ func (r *Recorder) Unreachable(now time.Time) bool {
 	return r.unreached >= 3 && now.Sub(r.unreachedAt) < time.Minute
 }
 
+// LatestFailed reports whether a request has failed within a minute, and none has succeeded since.
+func (r *Recorder) LatestFailed(now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return now.Sub(r.failedAt) < time.Minute
+}
+
 func (q *Request) counts() trafficwire.Counts {
 	c := trafficwire.Counts{Requests: 1, BackendSeconds: q.Work.Seconds()}
 	if q.Sent {
 		c.Sent = 1
+	}
+	if q.Failed {
+		c.Failed = 1
 	}
 	if q.Kind != nil { // a model call is slow by nature
 		c.SlowestSeconds = min(q.Response, q.Work).Seconds()

@@ -86,6 +86,8 @@ func Merge(reports []trafficwire.Route) []trafficwire.Route {
 	for i := range merged {
 		r := &merged[i]
 		trim(r, shownRows, chartedKinds)
+		latest := latestInterval(r, time.Now())
+		r.Failing = mostFail(&r.LastMinute) && latest.Requests == 0 || mostFail(&latest.Counts)
 		r.Summary = summary(r)
 		isMinor := func(row trafficwire.Row) bool { return row.Demand() < minorShare*r.Total.Demand() }
 		r.Users, r.Networks = slices.DeleteFunc(r.Users, isMinor), slices.DeleteFunc(r.Networks, isMinor)

@@ -47,14 +47,25 @@ func summary(r *trafficwire.Route) string {
 // isSlow reports whether a backend has responded so late that it may have a queue. The node cannot tell that from slow work or a long poll.
 func isSlow(c *trafficwire.Counts) bool { return c.SlowestSeconds >= 3*longWait.Seconds() }
 
-// describeState describes a route that is not overloaded.
-func describeState(r *trafficwire.Route, now time.Time) string {
-	var latest trafficwire.Interval
+func mostFail(c *trafficwire.Counts) bool { return 2*c.Failed > c.Requests }
+
+// latestInterval returns a route's latest interval, or zero if that is not recent.
+func latestInterval(r *trafficwire.Route, now time.Time) (latest trafficwire.Interval) {
 	if n := len(r.History); n > 0 && now.Sub(time.UnixMilli(r.History[n-1].Time)) < intervalTime+CheckInterval {
 		latest = r.History[n-1]
 	}
+	return latest
+}
+
+// describeState describes a route that is not overloaded.
+func describeState(r *trafficwire.Route, now time.Time) string {
+	latest := latestInterval(r, now)
 	hasTrouble := func(c *trafficwire.Counts) bool { return float64(troubled(c)) > startShare*float64(c.Requests) }
 	switch {
+	case r.Failing:
+		return "is failing"
+	case mostFail(&r.LastMinute):
+		return "has had failures"
 	case r.Waiting > 0:
 		return fmt.Sprintf("has %d waiting", r.Waiting)
 	case r.InFlight > 0 && latest.Requests == 0:
@@ -87,7 +98,11 @@ func describeRequests(c *trafficwire.Counts) string {
 	if c.Requests == 0 {
 		return "No request has ended in the last minute."
 	}
-	return fmt.Sprintf("The last minute had %s: %s.", plural(c.Requests, "request"), describeOutcomes(c))
+	text := fmt.Sprintf("The last minute had %s: %s.", plural(c.Requests, "request"), describeOutcomes(c))
+	if c.Failed > 0 {
+		text += fmt.Sprintf(" At the backend, %d failed with a 5xx or without a response.", c.Failed)
+	}
+	return text
 }
 
 func describeOutcomes(c *trafficwire.Counts) string {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/display"
@@ -21,6 +22,8 @@ type Condition struct {
 	Name string `json:"name"` // of a host or a backend
 	// Route is set for a backend. It is the value of the parameter route that selects its pool.
 	Route string `json:"route,omitempty"`
+	// HostRoutes names the routes that are paused with a host, separated by spaces.
+	HostRoutes string `json:"host_routes,omitempty"`
 	// Jobs is the backlog of a paused host.
 	Jobs int `json:"jobs,omitzero"`
 	// Limits describes an override's limits.
@@ -45,6 +48,7 @@ func (d *diagnosis) checkConditions() {
 		for _, c := range n.Conditions {
 			key := Condition{Kind: c.Kind, Name: c.Name, Route: c.Route, Limits: c.Limits, Reach: c.Reach}
 			g := byKey[key]
+			c.HostRoutes += " " + g.HostRoutes
 			c.At = max(c.At, g.At)
 			c.Scope = wider(c.Scope, g.Scope)
 			// A node of v0.12.0 reports a host and its namesake backends alike.
@@ -96,7 +100,11 @@ func (d *diagnosis) reportCondition(g conditionGroup) {
 	run := "`" + command + "`" + place
 	switch g.Kind {
 	case "paused":
-		noticef("%s was paused %v ago at %s. To resume it, run %s.", name, age, ids(g.nodes), run)
+		where := ids(g.nodes)
+		if routes := slices.Compact(slices.Sorted(strings.FieldsSeq(g.HostRoutes))); len(routes) > 0 {
+			where += ", with its route " + strings.Join(routes, ", route ")
+		}
+		noticef("%s was paused %v ago at %s. To resume it, run %s.", name, age, where, run)
 	case "limited":
 		noticef("%s was limited %v ago at %s, to %s. To remove the override, run %s.",
 			g.Name, age, ids(g.nodes), g.Limits, run)

@@ -58,6 +58,8 @@ components:
         jobs: {type: integer, description: The jobs that wait at all of `nodes`.}
         webhooks: {type: integer, description: The webhooks that wait there. A pause does not stop them.}
         partial: {type: boolean, description: "Only a path is down, and the rest of the host works."}
+        routes: {type: array, items: {type: string}, description: The routes to the host.}
+        local: {type: boolean, description: "The host is another server at each node, so a pause covers only the node that gets it."}
         paused: {type: boolean, description: "Only paused jobs wait, so nothing fails at `until`."}
         since: {type: integer, format: int64, description: "When the first node found it down, in Unix ms."}
         until: {type: integer, format: int64, description: When the first work begins to fail.}

@@ -28,6 +28,7 @@ components:
         name: {type: string}
         summary: {type: string, description: "The state in a few sentences, for a person. It may contain a client's text."}
         down: {type: boolean, description: No backend works.}
+        failing: {type: boolean, description: Most recent requests have failed.}
         overloaded_since: {type: integer, format: int64, description: In Unix ms. Absent while the route keeps up.}
         waiting: {type: integer, format: int64}
         in_flight: {type: integer, format: int64}
@@ -60,6 +61,7 @@ components:
         sent: {type: integer, format: int64, description: Those that have reached a backend.}
         gave_up: {type: integer, format: int64, description: Those whose client has left after at least a second without a response.}
         rejected: {type: integer, format: int64, description: Those that the node has rejected at one of its limits.}
+        failed: {type: integer, format: int64, description: "Those that have got a 5xx from a backend, or an error in place of its response."}
         delayed: {type: integer, format: int64, description: The other requests that have waited at least a second.}
         wait_seconds: {type: number, format: double, description: The sum of the waits of those that have neither given up nor been rejected.}
         backend_seconds: {type: number, format: double}

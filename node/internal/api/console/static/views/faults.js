@@ -41,19 +41,26 @@ function pauseButton(name, paused, reach, where) {
   return actionButton(label, () => setPaused(name, paused, reach), { "aria-label": `${label}: ${subject}` });
 }
 
-function wholeHostButton(host, scope, where) {
+/** Offers the pause of a host that is down. It asks first if the pause stops more than the jobs that wait. */
+function offerPause({ host, partial, routes = [], local, nodes }, scope, reach) {
+  if (local && !nodes.includes(healthOf(scope).seen_from)) return h("span", {}, `To pause it, open the console of ${nodes.join(", ")}.`);
+  const where = local ? ` ${inScope("node")}` : reach;
+  if (!partial && routes.length === 0) return pauseButton(host, true, { scope }, where);
   const onclick = () => openDialog({
     title: `Pause all of ${host}${where}?`,
-    text: "Only a path is down. A pause also stops the jobs for the host's other paths, and the calls of its routes.",
+    text: [partial && "Only a path is down. A pause also stops the jobs for the host's other paths. ",
+      routes.map((name) => `A pause stops the calls of the route ${name}${local ? " that this node schedules" : ""}. `)],
     submit: "Pause the host",
     danger: true,
     action: () => setPaused(host, true, { scope }),
   });
-  return h("button", { onclick }, `Pause the whole host${where}`);
+  const label = `Pause ${partial ? "the whole host" : "it"}${where}`;
+  return h("button", { onclick, "aria-label": `${label}: ${host}` }, label);
 }
 
 /** A pause holds back only jobs, so the banner of a webhook receiver does not offer one. */
-function outage({ host, target, partial, jobs, webhooks, since, until, error, nodes }, { scope, where, notices }) {
+function outage(down, { scope, where, notices }) {
+  const { host, target, partial, jobs, webhooks, since, until, error, nodes } = down;
   const waiting = [jobs > 0 && plural(jobs, "job"), webhooks > 0 && plural(webhooks, "webhook")].filter(Boolean);
   const pausedAt = notices.find((n) => n.kind === "paused" && n.subject === host && !n.route)?.nodes ?? [];
   const paused = nodes.every((id) => pausedAt.includes(id));
@@ -64,7 +71,7 @@ function outage({ host, target, partial, jobs, webhooks, since, until, error, no
     buttons(
       jobs > 0 && showJobs("Show its jobs", { target: host, status: "queued" }, scope),
       webhooks > 0 && showJobs("Show its webhooks", { receiver: host, webhook: "pending" }, scope),
-      jobs > 0 && !paused && (partial ? wholeHostButton(host, scope, where(scope)) : pauseButton(host, true, { scope }, where(scope)))));
+      jobs > 0 && !paused && offerPause(down, scope, where(scope))));
 }
 
 /** A notice has a scope if this node can end its condition. */

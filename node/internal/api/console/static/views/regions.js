@@ -14,7 +14,8 @@ export const title = "Regions";
 const statesOf = (status) => `${status?.regions?.map(({ state }) => state)}`;
 
 export async function load(_, last) {
-  const { regions: status } = await get("health");
+  const { regions: status, names_hidden: hidden } = await get("health");
+  if (hidden) await get("fleet"); // fails with the reason why this token sees no regions
   refreshFaults("fleet", last?.status && statesOf(status) !== statesOf(last.status));
   return status ? { status, regions: regionsOf(await get("fleet"), status, last?.regions, healthOf("fleet").regions) } : {};
 }

@@ -42,7 +42,7 @@ function route(r, now) {
   const clients = [["Agent", r.agents], ["Network", r.networks], ["User", r.users]]
     .flatMap(([sort, rows]) => rows.slice(0, shownClients).map((row) => ({ ...row, sort })));
   return h("div", { class: "route-traffic", "data-key": r.name },
-    notice(r.overloaded_since || r.down ? "bad" : "good", "Route", visible(r.summary)),
+    notice(r.overloaded_since || r.down || r.failing ? "bad" : "good", "Route", visible(r.summary)),
     r.history.length > 0 && [
       charts(r, now),
       card({ title: "Top clients" }, table(columns("Client", r.total), clients, (row) => `${row.sort} ${row.name}`)),
