@@ -46,18 +46,9 @@ def redis_at(address: str) -> Any:  # noqa: ANN401 - the linter lacks arq's type
 
 async def with_arq(redis: str, target: str, calls: int) -> int:
     pool = await arq.create_pool(redis_at(redis))
-    connections = asyncio.Semaphore(CONCURRENCY)  # each concurrent command would open one
-
-    async def enqueue(i: int) -> Any:  # noqa: ANN401
-        async with connections:
-            return await pool.enqueue_job("post", f"http://{target}/", {"row": i}, _job_id=str(i))
-
-    async def result(job: Any) -> bool:  # noqa: ANN401
-        async with connections:
-            return bool(await job.result(poll_delay=POLL_SECONDS) == BODY)
-
-    jobs = await asyncio.gather(*map(enqueue, range(calls)))
-    return sum(await asyncio.gather(*map(result, jobs)))
+    # One at a time is arq's fastest: with gather, the script spends its time on connections and polls.
+    jobs = [await pool.enqueue_job("post", f"http://{target}/", {"row": i}, _job_id=str(i)) for i in range(calls)]
+    return sum([await job.result(poll_delay=POLL_SECONDS) == BODY for job in jobs])
 
 
 async def work(redis: str) -> None:
