@@ -193,7 +193,8 @@ func TestLimitsKeepTheOverridesThatTheOperatorHasNotReplaced(t *testing.T) {
 	p.keys(" ") // the browser has focused the checkbox
 	p.focus("dialog [name=rps]")
 	p.keys("3\t\t600\r")
-	p.see("Limited api.example.com to rps 3 in region ord", "3/s")
+	p.see("Limited api.example.com to rps 3 in region ord")
+	p.waitFor(`/(^|\s)3\/s/.test(document.body.innerText)`) // and not a rate such as 0.3/s
 
 	p.waitFor(`!document.querySelector("dialog")`)
 	p.press(`[aria-label="Limits of api.example.com"]`)
