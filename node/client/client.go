@@ -144,35 +144,6 @@ func (c *Client) send(ctx context.Context, q request) (*http.Response, error) {
 	return resp, nil
 }
 
-// sendWatched is send, but ends a request that is silent for too long. A slow link is not silent.
-func (c *Client) sendWatched(ctx context.Context, q request) (*http.Response, error) {
-	if !q.watched {
-		return c.send(ctx, q)
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	silent := time.AfterFunc(maxSilence, func() { cancel(errSilent) })
-	resp, err := c.send(ctx, q)
-	if silent.Stop(); err != nil {
-		cancel(nil)
-		return nil, err
-	}
-	resp.Body = struct {
-		io.Reader
-		io.Closer
-	}{&idleTimeoutReader{resp.Body, silent}, cancelOnClose{resp.Body, cancel}}
-	return resp, nil
-}
-
-type cancelOnClose struct {
-	io.Closer
-	cancel context.CancelCauseFunc
-}
-
-func (c cancelOnClose) Close() error {
-	defer c.cancel(nil)
-	return c.Closer.Close()
-}
-
 // validator is implemented by response types that can detect a response from something other than a node. valid checks a
 // field that every version of the node sends.
 type validator interface{ valid() bool }
@@ -187,7 +158,15 @@ func (c *Client) call(ctx context.Context, q request, out any) (_ http.Header, e
 			return nil, fmt.Errorf("%s: %w", q, ctx.Err())
 		}
 	}
-	resp, err := c.sendWatched(ctx, q)
+	var silence *time.Timer
+	if q.watched { // a deadline would also end a page that arrives over a slow link
+		var cancel context.CancelCauseFunc
+		ctx, cancel = context.WithCancelCause(ctx)
+		defer cancel(nil)
+		silence = time.AfterFunc(maxSilence, func() { cancel(errSilent) })
+		defer silence.Stop()
+	}
+	resp, err := c.send(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +174,11 @@ func (c *Client) call(ctx context.Context, q request, out any) (_ http.Header, e
 	if resp.StatusCode/100 != 2 {
 		return nil, c.responseError(q, resp)
 	}
-	raw, err := c.read(resp.Body)
+	var body io.Reader = resp.Body
+	if q.watched {
+		body = &idleTimeoutReader{body, silence}
+	}
+	raw, err := c.read(body)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", q, err)
 	}
