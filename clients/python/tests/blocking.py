@@ -4,17 +4,14 @@ from collections.abc import AsyncIterable, Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager
 from functools import partial
 from inspect import isasyncgen, iscoroutinefunction
-from typing import TypeVar
 
 import httpx2
 from anyio.from_thread import BlockingPortal
 
 import aquifer
 
-T = TypeVar("T")
 
-
-def iterate(portal: BlockingPortal, items: AsyncIterable[T]) -> Iterator[T]:
+def iterate[T](portal: BlockingPortal, items: AsyncIterable[T]) -> Iterator[T]:
     iterator = aiter(items)
 
     async def step() -> list[T]:

@@ -23,7 +23,7 @@ from servers import PATIENCE, Proxy, Target, serve
 TOKEN = "token-of-the-python-tests-0123456789"
 SECRET = "whsec_" + base64.b64encode(b"the secret of the python tests..").decode()
 
-Connect = Callable[..., aquifer.Client]
+type Connect = Callable[..., aquifer.Client]
 
 
 def site_route(chat: Chat, port: int) -> str:

@@ -12,12 +12,9 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import TypeVar
 
 # How long a test waits for something that must happen. No test depends on how long it takes.
 PATIENCE = 60
-
-S = TypeVar("S", bound=socketserver.BaseServer)
 
 
 @dataclass
@@ -160,7 +157,7 @@ class _ProxyHandler(socketserver.BaseRequestHandler):
             node.shutdown(socket.SHUT_RDWR)
 
 
-def serve(server: S) -> Iterator[S]:
+def serve[S: socketserver.BaseServer](server: S) -> Iterator[S]:
     with server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         yield server

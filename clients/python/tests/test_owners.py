@@ -42,7 +42,7 @@ class Balancer:
         return hint
 
 
-Start = Callable[[dict[str, str]], Balancer]
+type Start = Callable[[dict[str, str]], Balancer]
 
 
 @pytest.fixture

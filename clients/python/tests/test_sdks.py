@@ -3,7 +3,6 @@
 import asyncio
 import json
 import random
-import sys
 import threading
 from collections.abc import Callable
 from contextlib import closing
@@ -137,7 +136,7 @@ def test_cancelled_task_cancels_its_job(cancel_with: str, target: Target, proxy:
         async with new_async_openai(proxy) as llm, aquifer.AsyncClient(proxy.url) as jobs:
             chunks = await llm.chat.completions.create(model="m", messages=PROMPT, stream=True)
             await anext(chunks)
-            with pytest.raises((TimeoutError, asyncio.TimeoutError)):  # they differ in Python 3.10
+            with pytest.raises(TimeoutError):
                 if cancel_with == "asyncio":
                     await asyncio.wait_for(anext(chunks), 0.01)
                 else:
@@ -148,7 +147,6 @@ def test_cancelled_task_cancels_its_job(cancel_with: str, target: Target, proxy:
     assert asyncio.run(abandon())["reason"] == "cancelled"
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="there the SDK logs such errors without the transport too")
 @pytest.mark.filterwarnings("ignore:asynchronous generator .* was scheduled after:ResourceWarning")
 def test_stream_left_open_at_the_end_of_the_loop_logs_nothing(
     target: Target, proxy: Proxy, gate: threading.Event, caplog: pytest.LogCaptureFixture

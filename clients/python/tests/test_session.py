@@ -8,9 +8,9 @@ import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Unpack
 
 import pytest
-from typing_extensions import Unpack
 from websockets import ConnectionClosed, Subprotocol
 from websockets.sync.server import ServerConnection
 from websockets.sync.server import serve as serve_sockets

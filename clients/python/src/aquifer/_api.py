@@ -22,7 +22,7 @@ _MAX_SILENCE = 45.0
 
 _json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode
 
-Headers = Mapping[str, str] | None
+type Headers = Mapping[str, str] | None
 
 
 class API:

@@ -3,10 +3,10 @@
 import threading
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable, Generator, Iterable, Iterator
 from contextlib import aclosing, asynccontextmanager, closing, contextmanager
+from typing import Self, Unpack
 
 import anyio
 import httpx2
-from typing_extensions import Self, Unpack
 
 from ._api import API, Headers, checked_id, decode_appended, decode_batch, decode_job, decode_receipt
 from ._errors import APIError
@@ -85,7 +85,7 @@ class Client:
         """Delete a finished job with its result, and free its idempotency key. One with work left gives status 409."""
         decode_receipt(self._sender.send(self._api.job("DELETE", job_id)))
 
-    def list_jobs(self, **where: Unpack[JobFilter]) -> Generator[Job, None, None]:
+    def list_jobs(self, **where: Unpack[JobFilter]) -> Generator[Job]:
         """Yield the jobs that match a filter, from newest to oldest."""
         return paginate(self._sender, self._api.list_jobs(where))
 
@@ -128,7 +128,7 @@ class Client:
         max_unfinished: int = DEFAULT_MAX_UNFINISHED,
         progress: Callable[[MapProgress], object] | None = None,
         durability: Durability | None = None,
-    ) -> Generator[Job, None, None]:
+    ) -> Generator[Job]:
         """Run jobs, and yield them as they have finished: in their order, or else as soon as possible.
 
         It reads jobs lazily, waits out a 429 and a restart, and yields a failed job like any other. For an invalid job
@@ -150,9 +150,7 @@ class Client:
                 else:
                     outcome = self._sender.perform(step)
 
-    def events(
-        self, job_id: str, *, last_event_id: str | None = None, observe: bool = False
-    ) -> Generator[Event, None, None]:
+    def events(self, job_id: str, *, last_event_id: str | None = None, observe: bool = False) -> Generator[Event]:
         """Yield a job's events up to the final one.
 
         The node skips the webhook of a job whose result it streams, unless observe is set. wait never affects it.
@@ -232,7 +230,7 @@ class AsyncClient:
         """See Client.delete."""
         decode_receipt(await self._sender.send(self._api.job("DELETE", job_id)))
 
-    def list_jobs(self, **where: Unpack[JobFilter]) -> AsyncGenerator[Job, None]:
+    def list_jobs(self, **where: Unpack[JobFilter]) -> AsyncGenerator[Job]:
         """See Client.list_jobs."""
         return apaginate(self._sender, self._api.list_jobs(where))
 
@@ -273,7 +271,7 @@ class AsyncClient:
         max_unfinished: int = DEFAULT_MAX_UNFINISHED,
         progress: Callable[[MapProgress], object] | None = None,
         durability: Durability | None = None,
-    ) -> AsyncGenerator[Job, None]:
+    ) -> AsyncGenerator[Job]:
         """See Client.map."""
         source = aiter(jobs) if isinstance(jobs, AsyncIterable) else iter(jobs)
         outcome: object = None
@@ -292,9 +290,7 @@ class AsyncClient:
                 else:
                     outcome = await self._sender.perform(step)
 
-    def events(
-        self, job_id: str, *, last_event_id: str | None = None, observe: bool = False
-    ) -> AsyncGenerator[Event, None]:
+    def events(self, job_id: str, *, last_event_id: str | None = None, observe: bool = False) -> AsyncGenerator[Event]:
         """See Client.events."""
         return afollow(self._http, self._api.events(job_id, last_event_id, observe))
 

@@ -3,7 +3,7 @@
 import time
 from collections.abc import AsyncGenerator, Generator
 from contextlib import closing, suppress
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import anyio
 import httpx2
@@ -11,10 +11,8 @@ import httpx2
 from ._errors import APIError, response_error
 from ._watchdog import AsyncWatchdog, Watchdog
 
-T = TypeVar("T")
 
-
-class Source(Protocol[T]):
+class Source[T](Protocol):
     """A position in a stream that the node can continue."""
 
     def request(self) -> httpx2.Request:
@@ -33,7 +31,7 @@ class Source(Protocol[T]):
         """Return the seconds until the next request, or None if the stream is complete. Raise to give up."""
 
 
-def follow(http: httpx2.Client, source: Source[T], response: httpx2.Response | None = None) -> Generator[T, None, None]:
+def follow[T](http: httpx2.Client, source: Source[T], response: httpx2.Response | None = None) -> Generator[T]:
     """Yield the items of a stream across connections. If response is given, the stream starts with its body."""
     with closing(Watchdog(http, source.probe)) as watchdog:
         while True:
@@ -59,9 +57,9 @@ def follow(http: httpx2.Client, source: Source[T], response: httpx2.Response | N
             time.sleep(delay)
 
 
-async def afollow(
+async def afollow[T](
     http: httpx2.AsyncClient, source: Source[T], response: httpx2.Response | None = None
-) -> AsyncGenerator[T, None]:
+) -> AsyncGenerator[T]:
     """The asynchronous form of follow."""
     with closing(AsyncWatchdog(http, source.probe)) as watchdog:
         while True:

@@ -16,7 +16,7 @@ from ._errors import APIError, MapError
 from ._retry import Outage, is_transient
 from ._schema import Durability, Job, Receipt, Submission
 from ._spool import Spool
-from ._steps import Step, Steps, T, send
+from ._steps import Step, Steps, send
 from ._wait_page import LONG_WAIT, MAX_IDS, SHORT_WAIT, read_page
 
 DEFAULT_MAX_UNFINISHED = 1000
@@ -45,7 +45,7 @@ class Next:
 END = EOFError()
 
 
-def advance(steps: Generator[T, Any, None], outcome: object) -> T | None:
+def advance[T](steps: Generator[T, Any], outcome: object) -> T | None:
     """Return the next step, or None after the last."""
     try:
         return steps.send(outcome)
@@ -90,7 +90,7 @@ class Map:
         self._submitting = Outage(api.patience)
         self._waiting = Outage(_RESTART_FACTOR * api.patience)
 
-    def run(self) -> Generator[Step | Next | Job, Any, None]:
+    def run(self) -> Generator[Step | Next | Job, Any]:
         turn = 0
         with closing(Spool()) as spool:
             while self._unfinished or self._unsent or self._read < self._end:
@@ -113,7 +113,7 @@ class Map:
     def _room(self) -> int:
         return self._max_unfinished - (self._submitted - self._finished) - len(self._unsent)
 
-    def _read_input(self) -> Generator[Next, Submission | Exception, None]:
+    def _read_input(self) -> Generator[Next, Submission | Exception]:
         deadline, size, step = time.monotonic() + _READ_SECONDS, 0, Next()
         for _ in range(min(self._room(), MAX_IDS)):
             if self._read >= self._end or size >= _BATCH_BYTES or (size and time.monotonic() >= deadline):

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import AsyncGenerator, Generator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import anyio
 import httpx2
@@ -11,10 +11,8 @@ from ._errors import APIError, SkippedNodesError, json_object, response_error
 from ._retry import Backoff, is_transient
 from ._steps import AsyncSender, Sender
 
-T = TypeVar("T")
 
-
-class Pages(Generic[T]):
+class Pages[T]:
     """The position in a sequence of pages. field names the items of a page, and request is None after the last."""
 
     def __init__(self, request: httpx2.Request, field: str, patience: float) -> None:
@@ -47,7 +45,7 @@ class Pages(Generic[T]):
             raise SkippedNodesError(self._skipped)
 
 
-def paginate(http: Sender, pages: Pages[T]) -> Generator[T, None, None]:
+def paginate[T](http: Sender, pages: Pages[T]) -> Generator[T]:
     while pages.request:
         try:
             items = pages.read(http.send(pages.request))
@@ -58,7 +56,7 @@ def paginate(http: Sender, pages: Pages[T]) -> Generator[T, None, None]:
     pages.check_complete()
 
 
-async def apaginate(http: AsyncSender, pages: Pages[T]) -> AsyncGenerator[T, None]:
+async def apaginate[T](http: AsyncSender, pages: Pages[T]) -> AsyncGenerator[T]:
     while pages.request:
         try:
             items = pages.read(await http.send(pages.request))

@@ -12,9 +12,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from typing import IO, Literal, TypedDict, cast
-
-from typing_extensions import Self, Unpack
+from typing import IO, Literal, Self, TypedDict, Unpack, cast
 
 from ._command import find_command
 from ._program import source_file

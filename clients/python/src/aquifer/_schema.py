@@ -1,9 +1,7 @@
 """The JSON objects of the job API, as in the node's /openapi.json. Times are in Unix milliseconds."""
 
 from collections.abc import Mapping, Sequence
-from typing import Literal
-
-from typing_extensions import NotRequired, Required, TypedDict
+from typing import Literal, NotRequired, Required, TypedDict
 
 Status = Literal["queued", "completed", "failed"]
 Durability = Literal["flush", "sync", "replicated"]

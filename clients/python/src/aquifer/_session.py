@@ -6,19 +6,17 @@ from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from importlib.util import find_spec
 from types import TracebackType
-from typing import TYPE_CHECKING, Any
+from typing import Any, Self, Unpack
 
 import anyio
 import httpx2
 from anyio.from_thread import start_blocking_portal
-from typing_extensions import Self, Unpack
+lazy from websockets import ConnectionClosed, InvalidHandshake, InvalidStatus, Subprotocol  # an optional dependency
+lazy from websockets.asyncio.client import ClientConnection, connect
 
 from ._errors import APIError, GapError, SessionError, response_error
 from ._retry import DEFAULT_PATIENCE, Backoff
 from ._session_state import NEEDS_REPLAY, SUBPROTOCOL, Message, SessionOptions, State
-
-if TYPE_CHECKING:
-    from websockets.asyncio.client import ClientConnection
 
 _HEARTBEAT = '{"type":"heartbeat"}'
 _MAX_SILENCE = 20.0  # the node sends a heartbeat every 5 s
@@ -99,7 +97,7 @@ class AsyncSession:
         try:
             with anyio.fail_after(timeout):
                 message, self._cursor = await self._messages.receive()
-        except (anyio.EndOfStream, anyio.ClosedResourceError):
+        except anyio.EndOfStream, anyio.ClosedResourceError:
             if self._error:
                 self._state.pending.clear()  # the caller learns of the failure here, and not again on closing
                 raise self._error from self._error.__cause__
@@ -172,10 +170,7 @@ class AsyncSession:
             return False
         return (status in (408, 429) or status >= 500) and not (refused and self._state.opening)
 
-    async def _connect(self) -> "ClientConnection":
-        from websockets import InvalidHandshake, InvalidStatus, Subprotocol
-        from websockets.asyncio.client import connect
-
+    async def _connect(self) -> ClientConnection:
         opening = connect(
             self._state.url(),
             subprotocols=[Subprotocol(name) for name in (SUBPROTOCOL, *self._options.get("subprotocols", ()))],
@@ -199,7 +194,7 @@ class AsyncSession:
         except (InvalidHandshake, EOFError) as error:
             raise ConnectionError(f"the handshake failed: {error}") from error
 
-    async def _follow(self, socket: "ClientConnection") -> None:
+    async def _follow(self, socket: ClientConnection) -> None:
         """Carry the messages of one connection, and raise the cause of its end."""
         self._socket = socket
         outbox: asyncio.Queue[str] = asyncio.Queue()
@@ -248,10 +243,8 @@ class AsyncSession:
                 await self._inbox.send((message, self._state.cursor))
 
 
-async def _read(socket: "ClientConnection", silence: float | None) -> str:
+async def _read(socket: ClientConnection, silence: float | None) -> str:
     """Return the next message. Raise SessionError after a final close code, and otherwise OSError."""
-    from websockets import ConnectionClosed
-
     try:
         for _ in range(3):
             with anyio.move_on_after(silence):
@@ -266,15 +259,13 @@ async def _read(socket: "ClientConnection", silence: float | None) -> str:
     raise TimeoutError(f"no message from the node for {silence} s")
 
 
-async def _write(socket: "ClientConnection", outbox: asyncio.Queue[str]) -> None:
-    from websockets import ConnectionClosed
-
+async def _write(socket: ClientConnection, outbox: asyncio.Queue[str]) -> None:
     with suppress(ConnectionClosed):
         while True:
             await socket.send(await outbox.get())
 
 
-async def _discard(socket: "ClientConnection", reader: asyncio.Task[None]) -> None:
+async def _discard(socket: ClientConnection, reader: asyncio.Task[None]) -> None:
     """Take over from the cancelled reader, because unread messages would hold up the node's close frame."""
     await asyncio.wait([reader])
     with suppress(OSError, SessionError):

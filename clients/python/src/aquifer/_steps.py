@@ -3,12 +3,10 @@
 import threading
 import time
 from collections.abc import Generator
-from typing import Any, TypeVar
+from typing import Any
 
 import anyio
 import httpx2
-
-T = TypeVar("T")
 
 # How many short requests are open at a time. The others queue here, because the work of httpx2's own pool for each
 # request grows with the number of all requests.
@@ -17,8 +15,8 @@ MAX_SHORT = 32
 WAITS = "aquifer_waits"
 
 # A procedure yields a request, and gets its response or its httpx2.TransportError. It yields seconds to sleep.
-Step = httpx2.Request | float
-Steps = Generator[Step, Any, T]
+type Step = httpx2.Request | float
+type Steps[T] = Generator[Step, Any, T]
 
 
 def send(request: httpx2.Request) -> Steps[httpx2.Response]:

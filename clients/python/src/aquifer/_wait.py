@@ -51,9 +51,7 @@ class Waits:
         self._partial = 0
         self._resume_at = 0.0
 
-    def wait(
-        self, job_id: str, timeout: float | None, wake: Callable[[], None]
-    ) -> Generator[Step | Park | Job, Any, None]:
+    def wait(self, job_id: str, timeout: float | None, wake: Callable[[], None]) -> Generator[Step | Park | Job, Any]:
         """Yield steps, and then the finished job. wake must end the current Park, or else the next one."""
         if not _JOB_ID.fullmatch(job_id):
             raise not_found(job_id)  # it could spoil the request of the other calls
@@ -104,7 +102,7 @@ class Waits:
             self._wake_sender()
             return [call, *others]
 
-    def _request(self, calls: list[_Call], left: float) -> Generator[Step, Any, None]:
+    def _request(self, calls: list[_Call], left: float) -> Generator[Step, Any]:
         partial = len(calls) < MAX_IDS
         timeout = SHORT_WAIT if partial and self._partial >= _MAX_PARTIAL else LONG_WAIT
         try:

@@ -12,7 +12,6 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future, InvalidStateError
 from contextlib import aclosing, contextmanager, suppress
-from typing import TypeVar
 
 import anyio
 import httpx2
@@ -20,9 +19,8 @@ import httpx2
 from ._errors import response_error
 from ._response import ATTEMPT, is_unavailable
 
-T = TypeVar("T")
 # Returns a new request for what the connection is waiting for, or None if the node cannot be asked.
-Probe = Callable[[], httpx2.Request | None]
+type Probe = Callable[[], httpx2.Request | None]
 
 _MIN_PROBE_DELAY = 10.0
 _MAX_PROBE_DELAY = 60.0
@@ -176,7 +174,7 @@ class AsyncWatchdog:
     async def send(self, request: httpx2.Request) -> httpx2.Response:
         return await self.watch(self._http.send(request, stream=True, follow_redirects=False))
 
-    async def watch(self, pending: Awaitable[T]) -> T:
+    async def watch[T](self, pending: Awaitable[T]) -> T:
         scope = anyio.CancelScope()
         with self._schedule.waiting(scope.cancel), scope:
             result = await pending
