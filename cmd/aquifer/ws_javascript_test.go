@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -153,12 +152,6 @@ func TestJavaScriptClientSurvivesRestartsInNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts Node.js and restarts a real node")
 	}
-	const flag = "--experimental-websocket" // needed before Node.js 22, accepted since
-	if out, err := exec.Command("node", flag, "--eval", "WebSocket").CombinedOutput(); strings.Contains(string(out), "bad option") {
-		t.Skip("needs the WebSocket of Node.js 20.10 or later")
-	} else if err != nil {
-		t.Fatalf("node (make deps installs it): %v\n%s", err, out)
-	}
 	readFile(t, jsModule) // ties the cached result to the file
 	module, err := filepath.Abs(jsModule)
 	if err != nil {
@@ -170,7 +163,7 @@ func TestJavaScriptClientSurvivesRestartsInNode(t *testing.T) {
 		const { createInterface } = await import("node:readline");
 		for await (const id of createInterface({ input: process.stdin })) session.send(id, id);`,
 		"file://"+module, "ws://"+w.clientLink.addr, u.session)
-	cmd := exec.CommandContext(t.Context(), "node", flag, "--no-warnings", "--input-type=module", "--eval", script)
+	cmd := exec.CommandContext(t.Context(), "node", "--input-type=module", "--eval", script)
 	in, errIn := cmd.StdinPipe()
 	out, errOut := cmd.StdoutPipe()
 	cmd.Stderr = cmd.Stdout

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -20,7 +21,10 @@ import (
 // python returns the command that runs the Python receiver. The process is killed when the test ends, or if it hangs.
 func python(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
-	const interpreter = "/usr/bin/python3"
+	interpreter, err := filepath.Abs("../../.tools/e2e-venv/bin/python")
+	if err != nil {
+		t.Fatal(err)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	if exec.CommandContext(ctx, interpreter, "-c", "import cryptography").Run() != nil {

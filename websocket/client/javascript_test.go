@@ -12,7 +12,7 @@ import (
 // TestJavaScriptClient runs the unit tests of this package's twin in ../js.
 func TestJavaScriptClient(t *testing.T) {
 	if _, err := exec.LookPath("node"); err != nil && testing.Short() {
-		t.Skip("needs Node.js, which make deps installs")
+		t.Skip("needs Node.js 26")
 	}
 	tests := []string{
 		"../js/aquifer.test.mjs", "../js/resuming-websocket.test.mjs", "../js/heartbeats.test.mjs", "../js/replay.test.mjs",
@@ -31,6 +31,6 @@ func TestJavaScriptClient(t *testing.T) {
 	node := exec.CommandContext(t.Context(), "node", append([]string{"--test"}, tests...)...)
 	node.Env = append(os.Environ(), "REPLAY_SCRIPT="+script)
 	if out, err := node.CombinedOutput(); err != nil {
-		t.Errorf("node (make deps installs it): %v\n%s", err, out)
+		t.Errorf("node: %v\n%s", err, out)
 	}
 }

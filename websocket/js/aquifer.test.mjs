@@ -1,12 +1,9 @@
 // Run with: node --test aquifer.test.mjs
 
 import assert from "node:assert/strict";
-import { webcrypto } from "node:crypto";
 import { test } from "node:test";
 
 import { rawMessage, rawPayload, Session } from "./aquifer.mjs";
-
-globalThis.crypto ??= webcrypto; // Debian 12 ships Node.js 18
 
 // start runs a session against fake sockets, with a clock that moves only to the session's next timer.
 function start(t, options = {}, handler = () => {}) {

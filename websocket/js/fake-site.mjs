@@ -1,11 +1,8 @@
 // The fixture of the tests of ResumingWebSocket.
 
 import assert from "node:assert/strict";
-import { webcrypto } from "node:crypto";
 
 import { ResumingWebSocket } from "./aquifer.mjs";
-
-globalThis.crypto ??= webcrypto; // Debian 12 ships Node.js 18
 
 const realNow = Date.now;
 

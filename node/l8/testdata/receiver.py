@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """A webhook receiver for L8 0.2. It needs the package cryptography.
 
     receiver.py serve SENDER_URL [--port PORT] [--plaintext]
