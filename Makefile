@@ -58,7 +58,7 @@ $(SEARCH_SHIM):
 	mkdir -p .tools
 	npm pack --loglevel=error --pack-destination .tools iframe-worker@$(SEARCH_SHIM_VERSION)
 
-docs: $(SEARCH_SHIM) ## Build the manual's site into .tools/docs/site, and fail on a broken link or anchor; needs Python 3.11 and npm.
+docs: $(SEARCH_SHIM) ## Build the manual's site into .tools/docs/site, and fail on a broken link or anchor; needs Python 3.15 and npm.
 	.ci/venv .tools/docs-venv .ci/site/requirements.txt
 	.tools/docs-venv/bin/python .ci/site/build.py
 	mkdir .tools/docs/site/iframe-worker
