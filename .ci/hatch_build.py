@@ -10,27 +10,23 @@ import platform
 import subprocess
 import sys
 import tempfile
+import tomllib
 from pathlib import Path
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 from hatchling.metadata.plugin.interface import MetadataHookInterface
 
-if sys.version_info >= (3, 11):  # noqa: UP036
-    import tomllib
-else:
-    import tomli as tomllib  # a dependency of Hatchling
-
 ROOT = Path(__file__).parent.parent
 CLIENT = ROOT / "clients" / "python"
 PREBUILT = os.environ.get("AQUIFER_WHEEL_BINARY")
 
-# The Linux binaries are static, so they run with glibc and musl. Go needs macOS 12.
+# The Linux binaries are static, so they run with glibc and musl. Go needs macOS 13.
 PLATFORM_TAGS = {
     ("linux", "amd64"): "manylinux_2_17_x86_64.musllinux_1_1_x86_64",
     ("linux", "arm64"): "manylinux_2_17_aarch64.musllinux_1_1_aarch64",
-    ("darwin", "amd64"): "macosx_12_0_x86_64",
-    ("darwin", "arm64"): "macosx_12_0_arm64",
+    ("darwin", "amd64"): "macosx_13_0_x86_64",
+    ("darwin", "arm64"): "macosx_13_0_arm64",
 }
 
 

@@ -2,7 +2,7 @@
 #
 #   docker build -f deploy/Dockerfile -t aquifer .    compiles in the official Go image
 #   make image                                        compiles locally and needs no registry; see local.Dockerfile
-ARG GO=1.26
+ARG GO=1.27
 
 FROM scratch AS node
 LABEL org.opencontainers.image.title="Aquifer" \

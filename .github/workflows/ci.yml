@@ -16,22 +16,26 @@ jobs:
     timeout-minutes: 45
     # .ci/run installs Debian's packages as root. An init process reaps the nodes that tests detach.
     container:
-      image: golang:1.26-bookworm
+      image: python:3.15-bookworm
       options: --init --shm-size=1g
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-node@v6 # Debian 12's is too old for the SDKs
+      - uses: actions/setup-go@v7
         with:
-          node-version: 22
-      - uses: actions/cache@v5
+          go-version: "1.27"
+          cache: false
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
+      - uses: actions/cache@v6
         with:
           path: |
             ~/.cache/go-build
             ~/.cache/golangci-lint
-            /go/pkg/mod
+            ~/go/pkg/mod
             .tools
             e2e/node_modules
             clients/typescript/node_modules
@@ -40,22 +44,20 @@ jobs:
           restore-keys: checks-${{ hashFiles('go.sum', 'e2e/go.sum') }}-
       - run: .ci/run
 
+  # The Python client with the newest SDKs, which the checks above pin.
   python:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
-    strategy:
-      matrix:
-        python: ["3.10", "3.x"] # the oldest that the OpenAI SDK supports, and the newest
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
           go-version-file: go.mod
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
-          python-version: ${{ matrix.python }}
+          python-version: "3.15"
       - run: .ci/binary bin/aquifer
       - run: pip install './clients/python[websockets]' anthropic openai pytest
       - run: AQUIFER_BIN=$GITHUB_WORKSPACE/bin/aquifer python -m pytest

@@ -20,14 +20,20 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # .ci/install-check clones the checkout
           persist-credentials: false
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
           go-version-file: go.mod
           cache: false
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
       - name: Check that the tag matches internal/version/VERSION
         run: test "$GITHUB_REF_NAME" = "v$(.ci/version)"
       - name: Build the release files, and install them
