@@ -2,7 +2,6 @@ package egress
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
@@ -25,7 +24,6 @@ type attempt struct {
 	transportHost string          // selects transport: the URL's host, or the proxy whose connections all hosts share
 	connRequested bool            // the request was valid, and the attempt has asked for a connection
 	conn          *conn           // nil until the request has a connection
-	tls           *tls.Conn       // wraps a transport's conn; nil for plain HTTP and for connPool
 	pooled        *persistConn    // wraps conn if the request uses connPool
 	reused        bool
 	sentBase      int64 // conn.sent when the request got the connection
@@ -135,7 +133,7 @@ func (a *attempt) setConn(c *conn, reused bool) {
 // clearConn detaches the attempt from its connection.
 func (a *attempt) clearConn() {
 	a.closeStream()
-	a.conn, a.tls, a.pooled, a.reused = nil, nil, nil, false
+	a.conn, a.pooled, a.reused = nil, nil, false
 }
 
 // wrote reports whether any bytes were sent on the connection since the request got it. On a shared HTTP/2 connection the
@@ -151,9 +149,7 @@ func (a *attempt) receivedAny() bool {
 	return a.conn != nil && a.conn.received.Load() > a.receivedBase
 }
 
-func (a *attempt) isHTTP2() bool {
-	return a.tls != nil && (a.conn != nil && a.conn.speaksHTTP2() || a.tls.ConnectionState().NegotiatedProtocol == "h2")
-}
+func (a *attempt) isHTTP2() bool { return a.conn != nil && a.conn.speaksHTTP2() }
 
 // abortErr returns an error if the attempt was canceled, its deadline has passed or the client is closed. Otherwise it
 // returns nil.

@@ -27,7 +27,6 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -105,7 +104,6 @@ type Client struct {
 	transports *transportSelector
 	pinned     *pinnedClients
 	follow     redirectPolicy
-	resets     *atomic.Int64 // HTTP/2 streams that servers reset with PROTOCOL_ERROR
 }
 
 // New returns a Client without opening any connection. The error lists every invalid field of cfg.
@@ -128,15 +126,13 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		dialer: newDialer(cfg, guard, m),
-		resets: new(atomic.Int64),
 		follow: redirectPolicy{max: cfg.FollowRedirects, secret: cfg.Secret, allowed: cfg.HopAllowed},
 	}
 	newPools := func(of *Client, server *Server) {
 		cfg := cfg
 		cfg.TLS = server.applyTo(cfg.TLS)
 		of.pool = newConnPool(cfg, c.dialer)
-		build := func() *http.Transport { return newTransport(cfg, c.dialer, c.resets) }
-		of.transports = newTransportSelector(build, cfg.Authorities, m)
+		of.transports = newTransportSelector(of.pool.newTransport, m)
 	}
 	newPools(c, nil)
 	c.pinned = &pinnedClients{newPools: newPools, clients: make(map[pin]*pinnedClient)}

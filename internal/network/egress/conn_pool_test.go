@@ -105,9 +105,10 @@ func TestTrailingDataPreventsReuse(t *testing.T) {
 	}
 }
 
+// The last byte never arrives, so the connection cannot be reused even by a transport, which reads on after Close.
 func TestUnreadBodyPreventsReuse(t *testing.T) {
 	eachPath(t, func(t *testing.T, p path) {
-		url, conns := p.keepAliveServer(t, func(_ int, c *connection) { c.say(okResponse) })
+		url, conns := p.keepAliveServer(t, func(_ int, c *connection) { c.say(okResponse[:len(okResponse)-1]) })
 		c := p.to(t, Config{})
 		for range 2 {
 			resp, err := c.Do(t.Context(), request("POST", url, "x"))

@@ -7,8 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"time"
-
-	"golang.org/x/net/http2"
 )
 
 // errUseHTTP2 means that the host chose HTTP/2, so the request must go through a transport. Nothing has been sent.
@@ -101,7 +99,7 @@ func (p *connPool) dialFor(ctx context.Context, w waiter, to endpoint, host stri
 		p.markHTTP2(to)
 	case err != nil:
 		p.resolve(to, w, grant{err: err})
-	case secure.ConnectionState().NegotiatedProtocol == http2.NextProtoTLS:
+	case secure.ConnectionState().NegotiatedProtocol == alpnHTTP2:
 		adoptHTTP2(transport, host, secure)
 		p.markHTTP2(to)
 	default:

@@ -45,8 +45,9 @@ func TestHostThatRequiresHTTP1GetsEachRequestOnce(t *testing.T) {
 				t.Errorf("%s: got %q, %v", name, got, err)
 			}
 		}
-		if refused.Load() != 1 || served.Load() != 3 {
-			t.Errorf("%s: %d requests were refused and %d served, want 1 and 3", name, refused.Load(), served.Load())
+		want := map[string]int64{"RST_STREAM": 1, "GOAWAY": 2}[name] // the transport reports the error of a GOAWAY only for stream 1
+		if refused.Load() != want || served.Load() != 3 {
+			t.Errorf("%s: %d requests were refused and %d served, want %d and 3", name, refused.Load(), served.Load(), want)
 		}
 	}
 }

@@ -1,12 +1,12 @@
 package egress
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"net/http"
+	"net/url"
 	"sync/atomic"
-
-	"golang.org/x/net/http2"
 )
 
 // maxUnprocessed is how often a request is sent again at once because the server did not process it. The limit keeps a
@@ -15,34 +15,25 @@ const maxUnprocessed = 3
 
 var errUnprocessed = errors.New("the server keeps closing connections without processing the request")
 
-// enableHTTP2 adds HTTP/2 to a transport and counts the streams that servers reset with PROTOCOL_ERROR.
-//
-// The HTTP/2 client repeats a request after GOAWAY or REFUSED_STREAM, which guarantee that the server did not process it
-// (RFC 9113, 8.7). It also repeats one after PROTOCOL_ERROR, which guarantees nothing. Only its error counter tells the
-// cases apart, and the client bundled with Go 1.26 ignores HTTP2Config.CountError.
-//
-//nolint:staticcheck // deprecated in favour of that field
-func enableHTTP2(t *http.Transport, resets *atomic.Int64) {
-	h2, err := http2.ConfigureTransports(t)
-	if err != nil {
-		return // HTTP/2 is enabled already
-	}
-	h2.CountError = func(kind string) {
-		if kind == "recv_rststream_PROTOCOL_ERROR" {
-			resets.Add(1)
-		}
-	}
-}
+// adoptionKey is the context key of an *atomic.Pointer[tls.Conn], from which a transport's dial takes its connection.
+type adoptionKey struct{}
 
-// adoptHTTP2 adds an established HTTP/2 connection to a transport, as the transport does with the connections that it dials.
-// The transport closes the connection if it already has one to the host.
+var errAdoptionEnded = errors.New("the transport no longer needs the connection")
+
+// adoptHTTP2 adds an established HTTP/2 connection to a transport, or closes it if the transport already has one to the host.
+//
+// A transport pools only the connections that it dials for a request. So adoptHTTP2 makes a request whose dial returns c. Its
+// request target is invalid in both protocols, which the transport finds once it has the connection, and before it writes anything.
+// That uses up stream 1, so the first real request has stream 3.
 func adoptHTTP2(t *http.Transport, host string, c *tls.Conn) {
-	adopt, ok := t.TLSNextProto[http2.NextProtoTLS]
-	if !ok {
-		_ = c.Close() // the transport dials its own connection
-		return
+	var offered atomic.Pointer[tls.Conn]
+	offered.Store(c)
+	unsendable := &http.Request{URL: &url.URL{Scheme: "https", Host: host, Opaque: "\n"}, Header: http.Header{}}
+	ctx := context.WithValue(context.Background(), adoptionKey{}, &offered)
+	_, _ = t.RoundTrip(unsendable.WithContext(ctx)) //nolint:bodyclose // there is never a response
+	if unused := offered.Swap(nil); unused != nil {
+		_ = unused.Close()
 	}
-	adopt(host, c) // after a failure too, the transport dials its own connection
 }
 
 // http2Stream is an attempt's share of an HTTP/2 connection.
@@ -50,12 +41,11 @@ type http2Stream struct {
 	conn   *conn // nil once the stream is closed
 	first  bool  // no other stream was open when this one began
 	number int64 // conn.streams, this one included
-	resets int64 // Client.resets when the stream began
 }
 
 func (a *attempt) openStream(c *conn) {
 	a.closeStream()
-	a.h2 = http2Stream{conn: c, number: c.streams.Add(1), first: c.openStreams.Add(1) == 1, resets: a.client.resets.Load()}
+	a.h2 = http2Stream{conn: c, number: c.streams.Add(1), first: c.openStreams.Add(1) == 1}
 }
 
 func (a *attempt) closeStream() {
@@ -64,10 +54,6 @@ func (a *attempt) closeStream() {
 		a.h2.conn = nil
 	}
 }
-
-// unprocessed reports whether the server guarantees that it did not process a request that the transport wants to repeat.
-// The counter covers all connections, so the result errs towards false.
-func (a *attempt) unprocessed() bool { return a.isHTTP2() && a.client.resets.Load() == a.h2.resets }
 
 // headerOverflow reports whether err is the HTTP/2 client closing the connection because of this request's oversized
 // response header. The client reports one huge field as a compression error and many fields as a protocol error, to every

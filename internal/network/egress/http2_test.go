@@ -78,8 +78,9 @@ func TestUnprocessedRequestIsSentAgain(t *testing.T) {
 	}
 }
 
+// The transport gives up when a GOAWAY with an error rejects stream 1, which an adopted connection skips.
 func TestServerThatProcessesNothingGetsABoundedNumberOfRequests(t *testing.T) {
-	for code, want := range map[http2.ErrCode]int64{http2.ErrCodeNo: 1 + maxUnprocessed, http2.ErrCodeEnhanceYourCalm: 1} {
+	for code, want := range map[http2.ErrCode]int64{http2.ErrCodeNo: 1 + maxUnprocessed, http2.ErrCodeEnhanceYourCalm: 2} {
 		t.Run(code.String(), func(t *testing.T) {
 			c, requests := frameServer(t, func(f *http2.Framer, _ uint32, _ int64) { _ = f.WriteGoAway(0, code, nil) })
 			_, _, err := fetch(t.Context(), c, request("POST", "https://h2.test/", "charge"))
@@ -155,7 +156,7 @@ func TestForcedCloseOfAnHTTP2ConnectionIsAReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		go func() { _, _ = io.Copy(io.Discard, far) }()
-		cc, err := new(http2.Transport).NewClientConn(near) //nolint:staticcheck // the client that enableHTTP2 installs
+		cc, err := new(http2.Transport).NewClientConn(near) //nolint:staticcheck // the shortest way to a client on a pipe
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -214,5 +215,39 @@ func TestIdleHTTP2ConnectionIsCountedUntilItIsClosed(t *testing.T) {
 		if time.Now().After(deadline) {
 			t.Fatal("the connection is still open")
 		}
+	}
+}
+
+func TestAdoptionSendsNoRequest(t *testing.T) {
+	for _, name := range []string{"a transport without a connection", "one with an HTTP/2 connection", "one with an HTTP/1.1 connection"} {
+		serverTLS, clientTLS := certificate(t, "h2.test")
+		synctest.Test(t, func(t *testing.T) {
+			var requests atomic.Int64
+			count := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) })
+			earlier, current := newMemHost(), newMemHost()
+			earlier.onlyHTTP1 = strings.Contains(name, "HTTP/1.1")
+			defer earlier.serve(count, serverTLS)()
+			defer current.serve(count, serverTLS)()
+			host := earlier
+			c := client(t, Config{TLS: clientTLS, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return host.dial(ctx) }})
+			transport := c.transports.main
+			if !strings.Contains(name, "without") {
+				r, _ := http.NewRequestWithContext(&tripContext{Context: t.Context(), attempt: new(attempt)}, http.MethodGet, "https://h2.test/", nil)
+				if _, err := transport.RoundTrip(r); err != nil {
+					t.Fatal(err)
+				}
+				requests.Store(0)
+			}
+			host = current
+			_, secure, err := c.pool.dialTLS(t.Context(), endpoint{address: "h2.test:443", secure: true})
+			if err != nil {
+				t.Fatal(err)
+			}
+			adoptHTTP2(transport, "h2.test", secure)
+			synctest.Sleep(10 * time.Second)
+			if requests.Load() != 0 || c.Conns() > 1 {
+				t.Errorf("%s: %d requests and %d connections", name, requests.Load(), c.Conns())
+			}
+		})
 	}
 }

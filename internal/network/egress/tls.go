@@ -11,17 +11,27 @@ import (
 	"net/http"
 	"os"
 	"slices"
-
-	"golang.org/x/net/http2"
 )
 
-const alpnHTTP1 = "http/1.1"
+const (
+	alpnHTTP1 = "http/1.1"
+	alpnHTTP2 = "h2"
+)
+
+func tlsConfig(base *tls.Config) *tls.Config {
+	if base == nil {
+		base = &tls.Config{MinVersion: tls.VersionTLS12}
+	}
+	cfg := base.Clone()
+	cfg.Renegotiation = tls.RenegotiateFreelyAsClient // IIS asks for an optional certificate after it has read the path
+	return cfg
+}
 
 // poolTLSConfig returns the TLS configuration of the connection pool. It offers both protocols, so that the host chooses.
 func poolTLSConfig(base *tls.Config) *tls.Config {
 	cfg := tlsConfig(base)
-	if !slices.Contains(cfg.NextProtos, http2.NextProtoTLS) {
-		cfg.NextProtos = slices.Concat([]string{http2.NextProtoTLS}, cfg.NextProtos)
+	if !slices.Contains(cfg.NextProtos, alpnHTTP2) {
+		cfg.NextProtos = slices.Concat([]string{alpnHTTP2}, cfg.NextProtos)
 	}
 	if !slices.Contains(cfg.NextProtos, alpnHTTP1) {
 		cfg.NextProtos = slices.Concat(cfg.NextProtos, []string{alpnHTTP1})
@@ -35,31 +45,45 @@ func (p *connPool) dialTLS(ctx context.Context, to endpoint) (*conn, *tls.Conn, 
 	if err != nil {
 		return nil, nil, err
 	}
-	cfg := p.tls.Clone()
-	cfg.RootCAs = cmp.Or(cfg.RootCAs, p.authorities.Pool())
-	if cfg.ServerName == "" {
-		cfg.ServerName, _, _ = net.SplitHostPort(to.address) // the dial has validated the address
+	if !to.onlyHTTP1 {
+		secure, err := p.handshake(ctx, c, to.address, p.tls.NextProtos)
+		return c, secure, err
 	}
-	if to.onlyHTTP1 {
-		cfg.NextProtos = []string{alpnHTTP1}
-	}
-	ctx, cancel := context.WithTimeout(ctx, p.dialer.timeout)
+	ctx, cancel := context.WithTimeout(ctx, p.dialer.timeout) // for the handshake and servesHTTP1 together
 	defer cancel()
-	secure := tls.Client(c, cfg)
-	if err := secure.HandshakeContext(ctx); err != nil {
-		_ = c.Close()
-		if errors.Is(err, context.DeadlineExceeded) {
-			err = &net.OpError{Op: "TLS handshake", Net: "tcp", Addr: c.RemoteAddr(), Err: os.ErrDeadlineExceeded}
-		} else if to.onlyHTTP1 {
-			err = errUseHTTP2
-		}
+	secure, err := p.handshake(ctx, c, to.address, []string{alpnHTTP1})
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, nil, err
-	}
-	if to.onlyHTTP1 && secure.ConnectionState().NegotiatedProtocol == "" && !servesHTTP1(ctx, secure, to.address) {
+	case err != nil:
+		return nil, nil, errUseHTTP2
+	case secure.ConnectionState().NegotiatedProtocol == "" && !servesHTTP1(ctx, secure, to.address):
 		_ = c.Close()
 		return nil, nil, errUseHTTP2
 	}
 	return c, secure, nil
+}
+
+// handshake starts TLS on a connection to address, with the current authorities. After a failure it closes the connection.
+func (p *connPool) handshake(ctx context.Context, c net.Conn, address string, protocols []string) (*tls.Conn, error) {
+	cfg := p.tls.Clone()
+	cfg.NextProtos = protocols
+	cfg.RootCAs = cmp.Or(cfg.RootCAs, p.authorities.Pool())
+	if cfg.ServerName == "" {
+		cfg.ServerName, _, _ = net.SplitHostPort(address) // the dial has validated the address
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.dialer.timeout)
+	defer cancel()
+	secure := tls.Client(c, cfg)
+	err := secure.HandshakeContext(ctx)
+	if err == nil {
+		return secure, nil
+	}
+	_ = c.Close()
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = &net.OpError{Op: "TLS handshake", Net: "tcp", Addr: c.RemoteAddr(), Err: os.ErrDeadlineExceeded}
+	}
+	return nil, err
 }
 
 // servesHTTP1 reports whether a server that has selected no protocol responds to OPTIONS * and keeps the connection. Tomcat does so,

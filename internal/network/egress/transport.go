@@ -29,51 +29,61 @@ const (
 	readBufferBytes  = 4 << 10
 )
 
-func newTransport(cfg Config, d *dialer, resets *atomic.Int64) *http.Transport {
-	t := &http.Transport{
-		Proxy: checkResend,
-		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			var via proxyHop
-			if t, ok := ctx.Value(tripKey{}).(*tripContext); ok {
-				via = t.via
-			}
-			c, err := d.dial(ctx, network, address, via)
-			if err != nil {
-				return nil, err
-			}
-			return c, nil
-		},
-		TLSClientConfig:        tlsConfig(cfg.TLS),
-		TLSHandshakeTimeout:    cfg.DialTimeout,
+// newTransport returns a transport with the pool's dialer, TLS configuration and limits.
+func (p *connPool) newTransport() *http.Transport {
+	return &http.Transport{
+		Proxy:                  checkResend,
+		DialContext:            p.dialForTransport,
+		DialTLSContext:         p.dialTLSForTransport,
+		ForceAttemptHTTP2:      true,
 		DisableCompression:     true,
-		MaxIdleConns:           cfg.MaxIdleConns,
+		MaxIdleConns:           p.maxIdle,
 		MaxIdleConnsPerHost:    maxIdleConnsPerHost,
 		IdleConnTimeout:        idleConnTimeout,
-		MaxResponseHeaderBytes: cfg.ResponseHeaderBytes,
+		MaxResponseHeaderBytes: p.maxHeaderBytes,
 		WriteBufferSize:        writeBufferBytes,
 		ReadBufferSize:         readBufferBytes,
 		HTTP2:                  &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout},
 	}
-	t.TLSClientConfig.RootCAs = cmp.Or(t.TLSClientConfig.RootCAs, cfg.Authorities.Pool())
-	enableHTTP2(t, resets)
-	return t
 }
 
-func tlsConfig(base *tls.Config) *tls.Config {
-	if base == nil {
-		base = &tls.Config{MinVersion: tls.VersionTLS12}
+func (p *connPool) dialForTransport(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := p.dialer.dial(ctx, network, address, tripOf(ctx).via)
+	if err != nil {
+		return nil, err
 	}
-	cfg := base.Clone()
-	cfg.Renegotiation = tls.RenegotiateFreelyAsClient // IIS asks for an optional certificate after it has read the path
-	return cfg
+	return c, nil
+}
+
+func (p *connPool) dialTLSForTransport(ctx context.Context, network, address string) (net.Conn, error) {
+	if offered, ok := ctx.Value(adoptionKey{}).(*atomic.Pointer[tls.Conn]); ok {
+		if c := offered.Swap(nil); c != nil {
+			return c, nil
+		}
+		return nil, errAdoptionEnded
+	}
+	c, err := p.dialForTransport(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	protocols := p.tls.NextProtos
+	if tripOf(ctx).webSocket {
+		protocols = nil // an upgrade needs HTTP/1.1
+	}
+	secure, err := p.handshake(ctx, c, address, protocols)
+	if err != nil {
+		return nil, err
+	}
+	return secure, nil
 }
 
 // tripContext is the context of a request in the transport. It carries the attempt to the transport's hooks.
 type tripContext struct {
 	context.Context
-	attempt *attempt
-	via     proxyHop
-	trace   httptrace.ClientTrace
+	attempt   *attempt // not for a dial, which may outlive it
+	via       proxyHop
+	webSocket bool
+	trace     httptrace.ClientTrace
 }
 
 type tripKey struct{}
@@ -86,20 +96,31 @@ func (t *tripContext) Value(key any) any {
 	return t.Context.Value(key)
 }
 
+// tripOf returns the trip of a request's context. It is nil only for the request of adoptHTTP2.
+func tripOf(ctx context.Context) *tripContext {
+	t, _ := ctx.Value(tripKey{}).(*tripContext)
+	return t
+}
+
 func (t *tripContext) gotConn(info httptrace.GotConnInfo) {
 	a, under := t.attempt, info.Conn
-	if secure, ok := under.(*tls.Conn); ok {
-		a.tls, under = secure, secure.NetConn()
+	secure, isTLS := under.(*tls.Conn)
+	if isTLS {
+		under = secure.NetConn()
 	}
-	if c, ok := under.(*conn); ok {
+	c, ok := under.(*conn)
+	if !ok {
+		return
+	}
+	if isTLS && (c.speaksHTTP2() || secure.ConnectionState().NegotiatedProtocol == alpnHTTP2) {
+		a.setConn(c, c.speaksHTTP2()) // info.Reused also counts the request of adoptHTTP2
+		a.openStream(c)
+	} else {
 		a.setConn(c, info.Reused)
-		if c.name != nil && c.onRetire.Load() == nil && !a.request.WebSocket {
-			selector, host, used := a.client.transports, a.transportHost, a.transport
-			c.onRetire.Store(new(func() { selector.avoid(host, used) }))
-		}
-		if a.isHTTP2() {
-			a.openStream(c)
-		}
+	}
+	if c.name != nil && c.onRetire.Load() == nil && !a.request.WebSocket {
+		selector, host, used := a.client.transports, a.transportHost, a.transport
+		c.onRetire.Store(new(func() { selector.avoid(host, used) }))
 	}
 }
 
@@ -118,7 +139,7 @@ func (a *attempt) roundTrip(via proxyHop) (*http.Response, error) {
 	a.request.HangUp.Begin(a.request.Cancel)
 	a.request.HangUp.Sent(a.request.Cancel) // unlike a half-close, a cancellation need not wait for the write
 	defer a.request.HangUp.End()
-	t := &tripContext{Context: ctx, attempt: a, via: via}
+	t := &tripContext{Context: ctx, attempt: a, via: via, webSocket: a.request.WebSocket}
 	t.trace.GotConn = t.gotConn
 	traced := a.request.Interim.Trace(httptrace.WithClientTrace(t, &t.trace))
 	for {
@@ -180,14 +201,14 @@ var errNoResponse = errors.New("the connection was closed before a response arri
 // A repeat is allowed if nothing was written or an HTTP/2 server did not process the request. Otherwise the target may
 // have acted on it: only a safe method is repeated, once, even if the request has an Idempotency-Key header.
 func checkResend(req *http.Request) (*url.URL, error) {
-	t, ok := req.Context().Value(tripKey{}).(*tripContext)
-	if !ok {
+	t := tripOf(req.Context())
+	if t == nil {
 		return nil, nil
 	}
 	a := t.attempt
 	a.connRequested = true
 	switch {
-	case a.unprocessed():
+	case a.isHTTP2(): // repeats a request only after GOAWAY or REFUSED_STREAM (RFC 9113, 8.7)
 		if a.unprocessedCount++; a.unprocessedCount > maxUnprocessed {
 			return nil, errUnprocessed
 		}

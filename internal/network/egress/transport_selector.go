@@ -2,13 +2,10 @@ package egress
 
 import (
 	"cmp"
-	"crypto/x509"
 	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/aquifer-fleet/aquifer/internal/network/cafile"
 )
 
 // transportSelector picks the http.Transport for a host. Normally all hosts share one transport. When a connection goes
@@ -19,9 +16,7 @@ import (
 // mu guards fallbacks and nextExpiry, so that attempts that fail together create only one fallback.
 type transportSelector struct {
 	build         func() *http.Transport
-	main          atomic.Pointer[http.Transport]
-	authorities   *cafile.File
-	roots         atomic.Pointer[x509.CertPool] // the pool of authorities when main was built
+	main          *http.Transport
 	metrics       *metrics
 	fallbackCount atomic.Int64 // len(fallbacks), so that the common case takes no lock
 
@@ -44,35 +39,14 @@ const (
 	evictionInterval = 15 * time.Second
 )
 
-func newTransportSelector(build func() *http.Transport, authorities *cafile.File, m *metrics) *transportSelector {
-	r := &transportSelector{build: build, authorities: authorities, metrics: m, fallbacks: make(map[string]fallback)}
-	r.roots.Store(authorities.Pool())
-	r.main.Store(build())
-	return r
-}
-
-// followAuthorities replaces all transports after the authorities have changed, because a transport's root certificates are fixed.
-func (r *transportSelector) followAuthorities() {
-	var replaced []*http.Transport
-	r.mu.Lock()
-	if roots := r.authorities.Pool(); roots != r.roots.Load() {
-		replaced = append(replaced, r.main.Swap(r.build()))
-		for host := range r.fallbacks {
-			replaced = append(replaced, r.replace(host, time.Now())...)
-		}
-		r.roots.Store(roots)
-	}
-	r.mu.Unlock()
-	closeIdle(replaced)
+func newTransportSelector(build func() *http.Transport, m *metrics) *transportSelector {
+	return &transportSelector{build: build, main: build(), metrics: m, fallbacks: make(map[string]fallback)}
 }
 
 // forHost returns the transport for a host, spelled as in the URL.
 func (r *transportSelector) forHost(host string) *http.Transport {
-	if r.authorities.Pool() != r.roots.Load() {
-		r.followAuthorities()
-	}
 	if r.fallbackCount.Load() == 0 {
-		return r.main.Load()
+		return r.main
 	}
 	now := time.Now()
 	r.mu.Lock()
@@ -128,7 +102,7 @@ func (r *transportSelector) current(host string) *http.Transport {
 	if d, ok := r.fallbacks[host]; ok {
 		return d.transport
 	}
-	return r.main.Load()
+	return r.main
 }
 
 // expire removes the expired fallbacks and returns their transports. The caller must hold r.mu.
@@ -159,7 +133,7 @@ func closeIdle(list []*http.Transport) {
 
 func (r *transportSelector) closeIdle() {
 	r.mu.Lock()
-	all := []*http.Transport{r.main.Load()}
+	all := []*http.Transport{r.main}
 	for _, d := range r.fallbacks {
 		all = append(all, d.transport)
 	}

@@ -169,18 +169,18 @@ func TestFallbackTransportsExpire(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := newTransportSelector(func() *http.Transport { return &http.Transport{} }, nil, m)
+		r := newTransportSelector(func() *http.Transport { return &http.Transport{} }, m)
 		hosts := []string{"a", "b", "c"}
 		for _, h := range hosts {
-			r.evictHost(h, r.main.Load())
-			if r.forHost(h) == r.main.Load() {
+			r.evictHost(h, r.main)
+			if r.forHost(h) == r.main {
 				t.Errorf("%s was not left", h)
 			}
 			time.Sleep(10 * time.Second)
 		}
 		first := r.forHost("c")
-		r.evictHost("c", r.main.Load()) // an attempt that began before the fallback
-		r.evictHost("c", first)         // too soon
+		r.evictHost("c", r.main) // an attempt that began before the fallback
+		r.evictHost("c", first)  // too soon
 		if r.forHost("c") != first {
 			t.Error("c was left again at once")
 		}
@@ -191,7 +191,7 @@ func TestFallbackTransportsExpire(t *testing.T) {
 		}
 		time.Sleep(fallbackTTL)
 		for _, h := range hosts {
-			if r.forHost(h) != r.main.Load() {
+			if r.forHost(h) != r.main {
 				t.Errorf("%s is still on a detour", h)
 			}
 		}
