@@ -43,8 +43,8 @@ type peerResponse struct {
 }
 
 func (a *peerResponse) close() {
+	a.cancel(nil) // first, because an http.Transport reads on after Close, and the member would miss the hang-up
 	_ = a.Body.Close()
-	a.cancel(nil)
 }
 
 // maxDrainBytes is how much of an unwanted response is read so that its connection can be reused. A longer response closes the

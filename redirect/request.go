@@ -83,8 +83,10 @@ type trackedBody struct {
 	forget  func()
 }
 
+// Close hangs up at once. Without the cancellation, the transport would read on for a while to reuse the connection, and the
+// other region would count a result in that time as delivered.
 func (b *trackedBody) Close() error {
-	defer b.request.cancel(nil)
+	b.request.cancel(nil)
 	b.forget()
 	return b.ReadCloser.Close()
 }

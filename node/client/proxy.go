@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 )
@@ -53,10 +53,7 @@ func (c *Client) Proxy(ctx context.Context, s Submission) (*Proxied, error) {
 		cancel(nil)
 		return nil, err
 	}
-	p := &Proxied{Region: resp.Header.Get("X-Aquifer-Served-By-Region"), close: func() error {
-		defer cancel(nil)
-		return resp.Body.Close()
-	}}
+	p := &Proxied{Region: resp.Header.Get("X-Aquifer-Served-By-Region"), close: func() error { return hangUp(resp, cancel) }}
 	kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	stream := kind == "text/event-stream" && resp.StatusCode == http.StatusOK
 	switch {

@@ -117,7 +117,7 @@ func (w *watch) follow(ctx context.Context) (err error) {
 	if err != nil {
 		return cause(ctx, err)
 	}
-	defer func() { err = errors.Join(err, resp.Body.Close()) }()
+	defer func() { err = errors.Join(err, hangUp(resp, cancel)) }()
 	switch kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")); {
 	case resp.StatusCode == http.StatusNoContent:
 		w.done = true // the caller has already seen the terminal event
@@ -137,6 +137,13 @@ func (w *watch) follow(ctx context.Context) (err error) {
 		_, _ = io.Copy(io.Discard, resp.Body)
 	}
 	return nil
+}
+
+// hangUp ends a response at once. After Close alone, net/http reads on for a while to reuse the connection. The node would count a
+// result in that time as delivered, and send no webhook.
+func hangUp(resp *http.Response, cancel context.CancelCauseFunc) error {
+	cancel(nil)
+	return resp.Body.Close()
 }
 
 // errSilent is the error for a stream that sent nothing for maxSilence.
