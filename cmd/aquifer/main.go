@@ -1,3 +1,7 @@
+// On macOS and Windows, SSL_CERT_FILE would replace the system's authorities. Users there set it for other programs, often to a
+// company's authority alone.
+//go:debug x509sslcertoverrideplatform=0
+
 // Command aquifer runs an Aquifer node and is the command-line client for one.
 //
 // It is a thin wrapper around package node. It reads arguments, environment variables and signals, and maps errors to exit codes. It

@@ -32,14 +32,15 @@ func NewServer(h http.Handler, log *slog.Logger) *http.Server {
 	protocols.SetUnencryptedHTTP2(true)
 	unused := new(unusedConns)
 	srv := &http.Server{
-		Handler:           h,
-		ConnState:         unused.track,
-		ConnContext:       socket.Attach,
-		ReadHeaderTimeout: headerTimeout,
-		IdleTimeout:       idleTimeout,
-		MaxHeaderBytes:    maxHeader,
-		Protocols:         protocols,
-		ErrorLog:          slog.NewLogLogger(quietHandshakes{log.Handler()}, slog.LevelWarn),
+		Handler:             h,
+		ConnState:           unused.track,
+		ConnContext:         socket.Attach,
+		ReadHeaderTimeout:   headerTimeout,
+		IdleTimeout:         idleTimeout,
+		MaxHeaderBytes:      maxHeader,
+		MaxHeaderValueCount: maxHeader, // only the size counts, because HTTP/2 sends each of a site's cookies as a value
+		Protocols:           protocols,
+		ErrorLog:            slog.NewLogLogger(quietHandshakes{log.Handler()}, slog.LevelWarn),
 	}
 	srv.RegisterOnShutdown(unused.close)
 	return srv
