@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/jobjson"
 	"github.com/aquifer-fleet/aquifer/redirect/internal/tour"

@@ -11,7 +11,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/batchrun"
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/runner"

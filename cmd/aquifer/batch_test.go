@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 )
 
 // batchWorld is a runWorld whose provider answers a prompt in upper case. It holds the prompt "hold", and rejects "bad".

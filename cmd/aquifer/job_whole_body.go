@@ -6,7 +6,7 @@ import (
 	"io"
 	"iter"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/job"

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"encoding/json/jsontext"
 	"github.com/dustin/go-humanize"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/usagewire"
 	"github.com/aquifer-fleet/aquifer/node/client"

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 	"github.com/aquifer-fleet/aquifer/node/client"

@@ -137,7 +137,7 @@ func (h *suite) scenarios() ([]scenario, error) {
 // startDrivers also makes a call with each client, so that no measurement includes start-up or lazy imports.
 func (h *suite) startDrivers(ctx context.Context, scenarios []scenario) error {
 	h.drivers = map[string]driver{"go": runOpenAIGo}
-	commands := map[string][2]string{"python": {h.python, "sdk/drivers/driver.py"}, "node": {"node", "build/e2e/sdk/drivers/driver.js"}}
+	commands := map[string][2]string{"python": {h.python, "sdk/drivers/driver.py"}, "node": {"node", "sdk/drivers/driver.ts"}}
 	warm := map[string]bool{}
 	for _, s := range scenarios {
 		c := s.client

@@ -82,7 +82,7 @@ func URL(text string) string {
 // Value is URL for a text that need not be one, such as a setting's value. It changes only a text that may hold a
 // URL's password.
 func Value(text string) string {
-	if at := strings.LastIndexByte(text, '@'); at >= 0 && strings.Contains(text[:at], ":") {
+	if before, _, ok := strings.CutLast(text, "@"); ok && strings.Contains(before, ":") {
 		return URL(text)
 	}
 	return text

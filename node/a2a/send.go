@@ -4,9 +4,9 @@ import (
 	"context"
 	"iter"
 
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/agentrpc"

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"strings"
 
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"

@@ -6,7 +6,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 )
 
 const (

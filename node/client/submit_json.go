@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 )
 
 // SubmitJSON is like Submit for a job that is already encoded as the JSON body of POST /jobs.

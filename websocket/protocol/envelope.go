@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	jsonv2 "github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 )
 
 // Envelope is the shape of every message. Empty fields are omitted on the wire.

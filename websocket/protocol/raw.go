@@ -6,8 +6,8 @@ import (
 	"errors"
 	"unicode/utf8"
 
-	jsonv2 "github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 )
 
 // The first member of a payload that wraps a message of a raw backend.

@@ -8,7 +8,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 )
 
 // Values reads the JSON values of a file one at a time. It does not check names and encoding, so that one bad value does not end

@@ -83,9 +83,9 @@ func endpoint(method, rawURL string) (model string, usesTokens bool) {
 		path = append(path, segment)
 	}
 	last := len(path) - 1
-	if colon := strings.LastIndexByte(path[last], ':'); colon >= 0 { // Google: models/NAME:generateContent
-		model = path[last][:colon]
-		path = append(path[:last], model, path[last][colon+1:])
+	if name, method, ok := strings.CutLast(path[last], ":"); ok { // Google: models/NAME:generateContent
+		model = name
+		path = append(path[:last], name, method)
 		last++
 	} else if i := slices.Index(path[:last], "deployments"); i >= 0 { // Azure: deployments/NAME/chat/completions
 		model = path[i+1]

@@ -9,7 +9,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 )
 
 // Request is what a request says about its tokens.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 )
 
 var dynamoCacheGauge = regexp.MustCompile(`dynamo_frontend_model_(?:total_kv_blocks|kv_cache_block_size)\{.*\} (\d{1,8})\n`)

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 )
 
 // Load is what an inference server reports about the requests of all its clients.

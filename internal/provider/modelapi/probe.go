@@ -3,7 +3,7 @@ package modelapi
 import (
 	"strings"
 
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 )
 
 // probes lists the smallest request that runs a model, by the end of an endpoint's path. The first match wins. A server that rejects

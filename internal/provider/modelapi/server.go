@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 )
 
 // The values of owned_by with which servers list their models. Gateways such as LiteLLM use OpenAI's.

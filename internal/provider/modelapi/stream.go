@@ -3,7 +3,7 @@ package modelapi
 import (
 	"strings"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 )
 
 // AsksForStream reports whether a request to an inference server asks for a stream. It returns false for a body that it cannot read.

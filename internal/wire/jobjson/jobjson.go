@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 )
 
 // Without returns a copy of body without the fields that drop selects. The other values keep their bytes.

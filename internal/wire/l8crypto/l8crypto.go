@@ -78,9 +78,9 @@ func MessageOfHash(id, timestamp string, sum []byte) []byte {
 
 // EndsLikeDelivery reports whether s ends with a dot and a base64 SHA-256 hash, as every DeliveryMessage does.
 func EndsLikeDelivery(s string) bool {
-	dot := strings.LastIndexByte(s, '.')
-	sum, err := base64.StdEncoding.DecodeString(s[dot+1:])
-	return dot >= 0 && err == nil && len(sum) == sha256.Size
+	_, last, found := strings.CutLast(s, ".")
+	sum, err := base64.StdEncoding.DecodeString(last)
+	return found && err == nil && len(sum) == sha256.Size
 }
 
 // AdditionalData returns the data that binds a ciphertext to its delivery.

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/aquifer-fleet/aquifer/cluster"

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/egress"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"

@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 )

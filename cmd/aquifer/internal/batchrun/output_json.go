@@ -8,8 +8,8 @@ import (
 	"iter"
 	"net/http"
 
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 	"github.com/xuri/excelize/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"

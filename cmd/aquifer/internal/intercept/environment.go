@@ -16,7 +16,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 )
 
 // RestoreVariable records what Prepare has changed, so that a nested aquifer run finds the user's own proxy and certificates.

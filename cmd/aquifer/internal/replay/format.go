@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"os"
 
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 )
 
 // A file is the line magic, followed by records. A record is a recordHead in big-endian order, the CRC-32 (IEEE) of that head, and

@@ -7,7 +7,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/go-json-experiment/json"
+	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 )

@@ -6,7 +6,7 @@ import (
 	"io"
 	"math"
 
-	"github.com/go-json-experiment/json/jsontext"
+	"encoding/json/jsontext"
 )
 
 // Budget is the node's memory budget for request bodies. Its errors are faults of kind Overloaded.

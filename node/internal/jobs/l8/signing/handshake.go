@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"time"
+	"uuid"
 
 	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/internal/wire/l8crypto"
@@ -88,7 +89,7 @@ func parseMetadata(origin string, raw []byte) (*trust, *url.URL, error) {
 func (s *Signer) challenge(ctx context.Context, endpoint string, advertised ed25519.PublicKey) error {
 	key := s.cfg.Identity.Key
 	c := l8.Challenge{
-		ChallengeID: newUUID(), Nonce: hex.EncodeToString(randomBytes(16)), Timestamp: time.Now().Unix(),
+		ChallengeID: uuid.NewV4().String(), Nonce: hex.EncodeToString(randomBytes(16)), Timestamp: time.Now().Unix(),
 		SenderPublicKey: l8crypto.Encode(publicKey(key)),
 	}
 	message := l8crypto.ChallengeMessage(c.ChallengeID, c.Nonce)

@@ -16,6 +16,7 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+	"uuid"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -123,7 +124,7 @@ func (s *Signer) sign(d Delivery, t *trust) (headers []job.Header, body []byte, 
 	}
 	if len(s.cfg.Secrets) > 0 {
 		if d.ID == "" {
-			d.ID = newUUID()
+			d.ID = uuid.NewV4().String()
 		}
 		standard, err := standardHeaders(s.cfg.Secrets, d, timestamp)
 		if err != nil {
@@ -137,7 +138,7 @@ func (s *Signer) sign(d Delivery, t *trust) (headers []job.Header, body []byte, 
 
 // signL8 returns the L8 headers. It replaces the body of d if the receiver has an encryption key.
 func (s *Signer) signL8(d *Delivery, t *trust, timestamp string) (headers []job.Header, err error) {
-	id := newUUID() // new for each attempt, so that a receiver can tell a retry from a replay
+	id := uuid.NewV4().String() // new for each attempt, so that a receiver can tell a retry from a replay
 	if t.encryptionKey != nil {
 		if d.File != nil {
 			d.File = nil
@@ -198,13 +199,6 @@ func randomBytes(n int) []byte {
 	b := make([]byte, n)
 	_, _ = rand.Read(b) // never fails
 	return b
-}
-
-// newUUID returns a version 4 UUID.
-func newUUID() string {
-	b := randomBytes(16)
-	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
 // warn logs a problem with a receiver. Clients choose the receivers, so the rate of these lines is limited.
