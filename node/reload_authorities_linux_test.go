@@ -67,8 +67,7 @@ func TestChangedAuthoritiesNeedNoReload(t *testing.T) {
 			want catest.Authority
 		}{{old.PEM, old}, {"", old}, {next.PEM, next}} {
 			catest.Write(t, file.Path, step.text)
-			time.Sleep(time.Minute)
-			synctest.Wait()
+			synctest.Sleep(time.Minute)
 			if !trustsOnly(file, step.want) {
 				t.Errorf("step %d: other authorities are in effect", i)
 			}

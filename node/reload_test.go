@@ -203,8 +203,7 @@ func TestChangedCertificateNeedsNoReload(t *testing.T) {
 			if err := os.WriteFile(path, contents, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(time.Minute)
-			synctest.Wait()
+			synctest.Sleep(time.Minute)
 			if got := n.certificate.Load().expires; !got.Equal(want) {
 				t.Errorf("the certificate expires at %v, want %v", got, want)
 			}

@@ -48,11 +48,9 @@ func TestFailingControlPlane(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				withRunning(t, func(s *fixture) {
 					s.canalis.Break(registrytest.Fault{Answer: f.answer, Lands: lands})
-					time.Sleep(35 * time.Second)
-					synctest.Wait()
+					synctest.Sleep(35 * time.Second)
 					s.canalis.Break(registrytest.Fault{})
-					time.Sleep(22 * time.Second)
-					synctest.Wait()
+					synctest.Sleep(22 * time.Second)
 					want := []time.Duration{15, 1, 2, 4, 5, 5, 5, 15}
 					for i := range want {
 						want[i] *= time.Second
@@ -90,15 +88,13 @@ func TestNoControlPlaneForADay(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.down()
 		s.run()
-		time.Sleep(24 * time.Hour)
-		synctest.Wait()
+		synctest.Sleep(24 * time.Hour)
 		s.counted(registry.Active, "failed", 17282) // every 5 s
 		if n := s.log.count("\n"); n != 15 || s.log.count("connection refused") != n {
 			s.Errorf("%d lines: %s", n, &s.log.text)
 		}
 		s.up()
-		time.Sleep(5 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(5 * time.Second)
 		if !s.live() {
 			s.Error("not registered")
 		}
@@ -118,8 +114,7 @@ func TestSlowControlPlane(t *testing.T) {
 			s.canalis.Break(registrytest.Fault{Answer: registrytest.Hang})
 			time.Sleep(16 * time.Second)
 			s.canalis.Break(registrytest.Fault{})
-			time.Sleep(40 * time.Second)
-			synctest.Wait()
+			synctest.Sleep(40 * time.Second)
 			if gaps := s.gaps(0)[:3]; !slices.Equal(gaps, []time.Duration{15 * time.Second, 16 * time.Second, 15 * time.Second}) {
 				s.Errorf("pinged after %v", gaps)
 			}
@@ -133,8 +128,7 @@ func TestSlowControlPlane(t *testing.T) {
 			withFixture(t, func(s *fixture) {
 				s.canalis.Break(registrytest.Fault{Answer: registrytest.Hang})
 				s.run()
-				time.Sleep(want)
-				synctest.Wait()
+				synctest.Sleep(want)
 				if gaps := s.gaps(0); !slices.Equal(gaps, []time.Duration{want}) {
 					s.Errorf("pinged after %v, want %v", gaps, want)
 				}
@@ -144,8 +138,7 @@ func TestSlowControlPlane(t *testing.T) {
 	t.Run("all take 12 s", func(t *testing.T) {
 		withRunning(t, func(s *fixture) {
 			s.canalis.Break(registrytest.Fault{Lands: true, Answer: registrytest.Late(12 * time.Second)})
-			time.Sleep(time.Hour)
-			synctest.Wait()
+			synctest.Sleep(time.Hour)
 			if gaps := s.gaps(0); slices.Max(gaps) > 15*time.Second || !s.live() || s.canalis.Lapses() != 0 {
 				s.Errorf("pinged after %v", gaps)
 			}
@@ -156,8 +149,7 @@ func TestSlowControlPlane(t *testing.T) {
 	t.Run("endless", func(t *testing.T) {
 		withRunning(t, func(s *fixture) {
 			s.canalis.Break(registrytest.Fault{Lands: true, Answer: registrytest.Flood})
-			time.Sleep(time.Minute)
-			synctest.Wait()
+			synctest.Sleep(time.Minute)
 			s.counted(registry.Active, "ok", 5)
 			s.canalis.Break(registrytest.Fault{})
 		}, jitter(0))
@@ -186,8 +178,7 @@ func TestDrainWithPingInFlight(t *testing.T) {
 				s.canalis.Break(registrytest.Fault{})
 				s.reg.Drain()
 				drained := time.Now()
-				time.Sleep(2 * time.Second)
-				synctest.Wait()
+				synctest.Sleep(2 * time.Second)
 				s.states(registry.Active, registry.Draining)
 				if pings := s.canalis.Pings(); len(pings) != 3 || pings[2].At.Sub(drained) != tt.wait {
 					s.Errorf("reported %v after the drain, as ping %d", pings[len(pings)-1].At.Sub(drained), len(pings))

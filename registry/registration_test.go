@@ -36,8 +36,7 @@ func TestRegistrationDoesNotLapse(t *testing.T) {
 		if !s.live() {
 			s.Fatalf("registered %v", s.canalis.Instances())
 		}
-		time.Sleep(24 * time.Hour)
-		synctest.Wait()
+		synctest.Sleep(24 * time.Hour)
 		if !s.live() || s.canalis.Lapses() != 0 {
 			s.Errorf("registered %v, lapsed %d times", s.canalis.Instances(), s.canalis.Lapses())
 		}
@@ -85,8 +84,7 @@ func TestIntervalAndJitter(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(tt.interval, tt.jitter), func(t *testing.T) {
 			withRunning(t, func(s *fixture) {
-				time.Sleep(3*tt.want + time.Millisecond)
-				synctest.Wait()
+				synctest.Sleep(3*tt.want + time.Millisecond)
 				if gaps := s.gaps(0); !slices.Equal(gaps, []time.Duration{tt.want, tt.want, tt.want}) {
 					s.Errorf("pinged after %v", gaps)
 				}
@@ -106,8 +104,7 @@ func TestDrain(t *testing.T) {
 		s.reg.Drain()
 		synctest.Wait()
 		s.states(registry.Active, registry.Draining)
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if took := s.stop(); took != 0 {
 			s.Errorf("stopping took %v", took)
 		}
@@ -197,8 +194,7 @@ func TestClockOfTheNodeJumps(t *testing.T) {
 			mu.Lock()
 			ahead = jump
 			mu.Unlock()
-			time.Sleep(10 * time.Minute)
-			synctest.Wait()
+			synctest.Sleep(10 * time.Minute)
 			if gaps := s.gaps(0); len(gaps) != 41 || slices.Max(gaps) != 15*time.Second || slices.Min(gaps) != 15*time.Second || !s.live() {
 				s.Errorf("pinged after %v", gaps)
 			}
@@ -225,8 +221,7 @@ func TestClockOfTheControlPlaneJumps(t *testing.T) {
 		if s.live() {
 			s.Fatal("still registered after Forget")
 		}
-		time.Sleep(registry.DefaultInterval)
-		synctest.Wait()
+		synctest.Sleep(registry.DefaultInterval)
 		if !s.live() {
 			s.Error("not registered again")
 		}
@@ -259,8 +254,7 @@ func TestJitterSpreadsPings(t *testing.T) {
 			})
 			all.Go(func() { _ = r.Run(ctx) })
 		}
-		time.Sleep(10 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Minute)
 		if n := len(s.canalis.Instances()); n != nodes || s.canalis.Lapses() != 0 {
 			s.Errorf("%d nodes are registered, %d lapses", n, s.canalis.Lapses())
 		}

@@ -68,8 +68,7 @@ func TestPingsAreSigned(t *testing.T) {
 func TestSealFails(t *testing.T) {
 	n := &fakeSealer{err: errors.New("no entropy")}
 	withRunning(t, func(s *fixture) {
-		time.Sleep(4 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(4 * time.Second)
 		s.stop()
 		if len(s.canalis.Pings()) != 0 || s.log.count(`error="seal: no entropy"`) != 3 {
 			s.Errorf("%d pings: %s", len(s.canalis.Pings()), &s.log.text)
@@ -83,8 +82,7 @@ func TestSealFails(t *testing.T) {
 func TestHangingHandshakeDelaysPing(t *testing.T) {
 	n := &fakeSealer{introduce: func(ctx context.Context) { <-ctx.Done() }}
 	withRunning(t, func(s *fixture) {
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		if gaps := s.gaps(0); slices.Max(gaps) != 15*time.Second || slices.Min(gaps) != 15*time.Second || s.canalis.Lapses() != 0 {
 			s.Errorf("pinged after %v", gaps)
 		}
@@ -101,8 +99,7 @@ func TestDrainDuringHandshake(t *testing.T) {
 	withRunning(t, func(s *fixture) {
 		time.Sleep(time.Second)
 		s.reg.Drain()
-		time.Sleep(11 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(11 * time.Second)
 		s.states(registry.Draining)
 		s.counted(registry.Active, "failed", 0)
 	}, sealedBy(n))

@@ -91,8 +91,7 @@ func TestInProcessWritesWaitForTheReader(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		if !errors.Is(failed, os.ErrDeadlineExceeded) || after != time.Minute {
 			t.Errorf("the write ended after %v with %v", after, failed)
 		}

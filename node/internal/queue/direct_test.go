@@ -60,8 +60,7 @@ func TestDirectAttemptsIgnoreConfiguredLimits(t *testing.T) {
 			t.Errorf("%+v", s)
 		}
 		r.add(l, 1)
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if len(queued) != 0 {
 			t.Error("a job was sent while all slots were taken")
 		}
@@ -74,8 +73,7 @@ func TestDirectAttemptsIgnoreConfiguredLimits(t *testing.T) {
 		for range 3 {
 			h.ends <- Ended
 		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if len(queued) != 1 {
 			t.Errorf("%d jobs were sent when the slots came free", len(queued))
 		}

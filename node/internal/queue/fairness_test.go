@@ -70,8 +70,7 @@ func TestTenantsShareEqually(t *testing.T) {
 		q.add(laneOf("api", 2), 1000)
 		q.add(laneOf("api", 3), 1000)
 		stop := q.start(t)
-		time.Sleep(2 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Second)
 		counts := map[job.Tenant]int{}
 		for _, one := range s.all() {
 			counts[one.Lane.Tenant]++

@@ -168,8 +168,7 @@ func TestAHighJobTakesTheNextSlotFromADeepBacklog(t *testing.T) {
 				chat := jobOf("ada", "m", high)
 				chat.Request.Call.Class = class
 				for range 12 {
-					time.Sleep(3300 * time.Millisecond)
-					synctest.Wait()
+					synctest.Sleep(3300 * time.Millisecond)
 					before := len(r.all())
 					e, load := r.submit(chat)
 					at, _, _ := r.Standing(t.Context(), e)

@@ -245,8 +245,7 @@ func TestDeadlineOfMany(t *testing.T) {
 		for i := range 150 {
 			r.submit(request("u", fmt.Sprint(i), before(at)))
 		}
-		time.Sleep(10 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Second)
 		if s := r.calls.Stats(); s.Backlog != 1 {
 			t.Errorf("at the deadline: %+v", s)
 		}

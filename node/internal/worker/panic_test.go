@@ -146,8 +146,7 @@ func TestPanicWhileNothingCanBeRecorded(t *testing.T) {
 			panic("poison")
 		}
 		r.start()
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		r.stop()
 		if s := r.get(id).State; s.Phase() != job.Queued || s.Tried != 1 || len(s.Attempts) != 0 {
 			t.Errorf("got %+v", s)

@@ -37,8 +37,7 @@ func TestWhatOutlastsAProcessOfAKeylessCall(t *testing.T) {
 		return err
 	}
 	linger := func(*testing.T, *pebblestore.Store, *job.Job, job.Entry) error {
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		return nil
 	}
 	retry := func(t *testing.T, s *pebblestore.Store, j *job.Job, e job.Entry) error {

@@ -104,8 +104,7 @@ func TestSyncLag(t *testing.T) {
 		if lag := s.Usage().SyncLag; lag != 700*time.Millisecond {
 			t.Fatalf("lag of %v after 700 ms", lag)
 		}
-		time.Sleep(300 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(300 * time.Millisecond)
 		if lag := s.Usage().SyncLag; lag != 0 {
 			t.Fatalf("lag of %v after the timer", lag)
 		}

@@ -61,8 +61,7 @@ func TestHangingSyncBlocksOnlyInserts(t *testing.T) {
 		if err := s.Begin(t.Context(), in.Entry, next, time.Now()); err != nil {
 			t.Fatalf("begin waits for the disk: %v", err)
 		}
-		time.Sleep(3 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(3 * time.Second)
 		if acknowledged != 0 {
 			t.Fatalf("%d jobs were acknowledged before they were on disk", acknowledged)
 		}

@@ -244,8 +244,7 @@ func (s *stage) is(want drain.State) {
 
 // at sleeps until t after the start of the test.
 func (s *stage) at(t time.Duration) {
-	time.Sleep(t - time.Since(s.began))
-	synctest.Wait()
+	synctest.Sleep(t - time.Since(s.began))
 }
 
 func (s *stage) logged(text string, times int) {

@@ -132,8 +132,7 @@ func TestASlowDiskMakesNoBurst(t *testing.T) {
 			}
 		}
 		all.Wait()
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if len(calls.at) != jobs || stored.begun == 0 {
 			t.Fatalf("%d calls of %d jobs, %d stored as started", len(calls.at), jobs, stored.begun)
 		}
@@ -216,8 +215,7 @@ func TestUndoOfStartIsRetried(t *testing.T) {
 		}}
 		r.disk.SetFault(storetest.Failing("Join", 1, false))
 		r.accepted(request("u", "k"))
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if len(calls.at) != 2 {
 			t.Errorf("%d of 2 accepted jobs were called", len(calls.at))
 		}

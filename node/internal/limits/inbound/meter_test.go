@@ -34,8 +34,7 @@ func nothing() int { return 0 }
 
 // after advances virtual time and waits for the resulting work to finish.
 func after(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func TestInitialView(t *testing.T) {

@@ -42,8 +42,7 @@ func TestResyncBacksOffAfterFailures(t *testing.T) {
 		}
 		after := func(d time.Duration) int {
 			before := len(all())
-			time.Sleep(d)
-			synctest.Wait()
+			synctest.Sleep(d)
 			return len(all()) - before
 		}
 		down.Store(true)

@@ -12,8 +12,7 @@ func in(d time.Duration) time.Time { return time.Now().Add(d) }
 
 // asleep advances virtual time and waits for the resulting work to finish.
 func asleep(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func TestRetryComesBackOnTime(t *testing.T) {

@@ -106,13 +106,11 @@ func TestResponseInFlightFinishesBeforeTheSocketEnds(t *testing.T) {
 			return nil
 		}})
 		io.WriteString(m, masked(create))
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if got, _ := io.ReadAll(m); string(got) != frame(whole, done) {
 			t.Errorf("the client got %q", got)
 		}
-		time.Sleep(checkInterval)
-		synctest.Wait()
+		synctest.Sleep(checkInterval)
 		if !s.closed {
 			t.Error("the socket is open after its response")
 		}
