@@ -14,17 +14,15 @@ LAZY_GC := GOGC=400
 # The linter's heap is much larger than a compiler's.
 LINT_GC := GOGC=200
 
-# SHORT=1 lints with the newest version that conda-forge has, which needs no compiling.
-GOLANGCI_LINT_VERSION := $(if $(SHORT),2.12.2,2.15.0)
-GOLANGCI_LINT_DIR := .tools/golangci-lint-$(GOLANGCI_LINT_VERSION)
+GOLANGCI_LINT_VERSION := v2.16.0
 # The linter's cache holds absolute paths. Findings from another checkout would not match the exclusions in .golangci.yml.
 export GOLANGCI_LINT_CACHE := $(CURDIR)/.tools/golangci-lint-cache
-GOLANGCI_LINT := $(GOLANGCI_LINT_DIR)/bin/golangci-lint
+GOLANGCI_LINT := .tools/golangci-lint-$(GOLANGCI_LINT_VERSION)
 GOTESTSUM_VERSION := v1.13.0
 GOTESTSUM := .tools/gotestsum-$(GOTESTSUM_VERSION)
 
-# RELEASED is the commit of the last release, v0.12.0. Benchmarks compare with it.
-RELEASED := 5a117c77
+# RELEASED is the commit of the last release, v0.13.0. Benchmarks compare with it.
+RELEASED := a826b8dd
 RELEASED_NODE := .tools/aquifer-$(RELEASED)
 
 # Fuzzing runs for a fixed time with LONG=1. Otherwise it runs a fixed number of inputs, so a slow machine covers as much.
@@ -197,7 +195,8 @@ lint-others:
 	.ci/client-typescript lint
 
 $(GOLANGCI_LINT):
-	$(LAZY_GC) .ci/golangci-lint $(GOLANGCI_LINT_DIR) $(GOLANGCI_LINT_VERSION)
+	$(LAZY_GC) GOBIN=$(CURDIR)/.tools go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_LINT_VERSION)
+	mv .tools/golangci-lint $@
 
 compat: ## Fail if a Go name that the user docs show no longer works.
 	$(LAZY_GC) .ci/compat

@@ -43,7 +43,7 @@ func useSocketClient() error {
 	}
 	defer c.Close()
 	c.Rewind()
-	_ = client.Config{After: c.Cursor()}
+	_ = client.Config{After: c.Cursor(), From: c.Cursor(), Last: 1, Inbox: true}
 	ctx := context.Background()
 	if _, err := c.Send(ctx, client.Command{Payload: []byte(`{"text":"hello"}`)}); err != nil {
 		return err

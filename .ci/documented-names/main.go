@@ -132,6 +132,20 @@ var (
 	}
 )
 
+var (
+	_ func(*client.Client, context.Context, string) error = (*client.Client).Delete
+
+	_ = []any{(*client.Client).Peek, (*client.Client).RedriveAgain, (*client.Client).Append}
+	_ = client.SessionName{ID: "", UserID: "", Route: "", Host: ""}.WebhookURL
+	_ = []any{node.Config{}.Auth.TrustedNetworks, node.Config{}.EgressAllow, node.StoreOptions{}.History}
+	_ = node.Config{
+		Targets: node.Targets{Hosts: map[string]node.Target{"api.example.com": {RPS: 5, MaxConcurrent: 2, Metering: node.Metering{}}}},
+		Routes: map[string]node.Route{"llm": {
+			Backends: []node.Backend{{URL: "http://localhost:8000", APIKey: node.Secret("")}}, Users: map[string]node.UserLimits{},
+		}},
+	}
+)
+
 type ownAdapter struct{}
 
 func (ownAdapter) Name() string { return "own" }

@@ -33,6 +33,13 @@ var (
 		store.Delayer
 		store.Orderer
 	} = options(nil)
+	_ interface {
+		store.ResultKeeper
+		store.PayloadReader
+		store.Indexer
+	} = historyOptions(nil)
+
+	_ func(*sqlitestore.Store) int64 = (*sqlitestore.Store).ReusableBytes
 )
 
 // ownStore has the methods that a user's store must have.
@@ -98,6 +105,17 @@ type options interface {
 	ReplicationState(ctx context.Context) (string, error)
 	SetReplicationState(ctx context.Context, state string) error
 	Checkpoint(ctx context.Context, path string) error
+}
+
+// historyOptions has the methods with which it may keep a history.
+type historyOptions interface {
+	store.Deleter
+	CutResults(context.Context, int64) (int, error)
+	ResultBytes(context.Context) (int64, error)
+	ReadPayload(context.Context, job.ID, int64, []byte) (int, error)
+	Digests(context.Context) iter.Seq2[store.Digest, error]
+	DiskBytes(context.Context, job.ID, job.ID) (int64, error)
+	Reclaim(context.Context, job.ID, job.ID) error
 }
 
 type pins interface {

@@ -26,7 +26,7 @@ var (
 	// leftOut lists the fields that encodeBatch removes on purpose.
 	leftOut []string
 	// needsThisRelease lists the new fields whose jobs the last release must reject. Empty it after a release.
-	needsThisRelease = []string{"job.Job.OrderHeld"}
+	needsThisRelease []string
 )
 
 const newFieldAdvice = `A node of the last release rejects such a job, so the job cannot move to it during an upgrade. Choose one:
@@ -95,9 +95,7 @@ func TestEveryFieldOfTheLastReleaseIsDecoded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lines := slices.DeleteFunc(strings.Split(strings.TrimSpace(string(text)), "\n"), func(line string) bool {
-		return strings.HasPrefix(line, "handoff.batch HasPoolJobs ") // v0.12.0 declares it, but never sets it
-	})
+	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	sent := reflect.New(typeOf(lines, "handoff.batch"))
 	Fill(sent.Elem(), nil)
 	body, err := cbor.Marshal(sent.Interface())
