@@ -154,13 +154,14 @@ def test_stream_left_open_at_the_end_of_the_loop_logs_nothing(
     target.replies.append(Reply([openai_reply(stream=True)[0], gate], headers=EVENT_STREAM))
     llm = new_async_openai(proxy)
 
-    async def abandon() -> openai.AsyncStream[Any]:
+    async def abandon() -> tuple[openai.AsyncStream[Any], object]:
         chunks = await llm.chat.completions.create(model="m", messages=PROMPT, stream=True)
-        await anext(chunks)
-        return chunks
+        body = chunks.response.aiter_bytes()  # the SDK's iterator may log an error, even without the transport
+        await anext(body)
+        return chunks, body
 
     with closing(asyncio.new_event_loop()) as loop:
-        chunks = loop.run_until_complete(abandon())
+        chunks, _body = loop.run_until_complete(abandon())
         loop.run_until_complete(loop.shutdown_asyncgens())
         loop.run_until_complete(llm.close())
     assert chunks.response.is_closed
