@@ -19,7 +19,7 @@ BUILD = Path(__file__).parents[1] / "build/answers"
 DOMAIN = "answers.localhost"  # browsers resolve its subdomains themselves
 
 COMMANDS = {
-    "node": "node {build}/node_site.js {port}",
+    "node": "node {apps}/node_site.ts {port}",
     "starlette": "uvicorn --port {port} starlette_site:app",
     "gradio": "python {apps}/gradio_site.py {port}",
 }
@@ -78,7 +78,7 @@ class Deployment:
 
 def application(name: str) -> Program:
     address = next(addresses)
-    command = [word.format(port=address.split(":")[1], apps=APPS, build=BUILD) for word in COMMANDS[name].split()]
+    command = [word.format(port=address.split(":")[1], apps=APPS) for word in COMMANDS[name].split()]
     program = Program(command, f"http://{address}/", {"PYTHONPATH": str(APPS), "PYTHONDONTWRITEBYTECODE": "1"})
     program.env["HOME"] = program.env["TMPDIR"] = program.folder
     Path(program.folder, "pages").symlink_to(BUILD)

@@ -19,8 +19,8 @@ RAILS = "puma --environment production --bind tcp://127.0.0.1:{port} {apps}/conf
 COMMANDS = {
     "rails": RAILS,
     "rails-6": RAILS,
-    "socketio": "node {build}/socketio_site.js {port}",
-    "trpc": "node {build}/trpc_site.js {port}",
+    "socketio": "node {apps}/socketio_site.ts {port}",
+    "trpc": "node {apps}/trpc_site.ts {port}",
     "channels": "daphne --port {port} channels_site:application",
     "chainlit": "chainlit run --headless --port {port} {apps}/chainlit_site.py",
     "nicegui": "python {apps}/nicegui_site.py {port}",
@@ -45,7 +45,7 @@ class Site:
 
 def application(name: str) -> Program:
     address = free_address()
-    command = [word.format(port=address.split(":")[1], apps=APPS, build=BUILD) for word in COMMANDS[name].split()]
+    command = [word.format(port=address.split(":")[1], apps=APPS) for word in COMMANDS[name].split()]
     program = Program(command, f"http://{address}/", {"PYTHONPATH": str(APPS), "PYTHONDONTWRITEBYTECODE": "1"})
     program.env["HOME"] = program.folder
     files = {

@@ -35,7 +35,7 @@ async def timed(request: Awaitable[object], patience: float) -> float:
     try:
         async with asyncio.timeout(patience):
             await request
-    except (TimeoutError, httpx.HTTPError, ChildProcessError):
+    except TimeoutError, httpx.HTTPError, ChildProcessError:
         return math.inf
     return time.monotonic() - start
 

@@ -124,7 +124,7 @@ async def watch(film: str, user: int, pauses: list[float], to_end: bool) -> floa
                 await asyncio.sleep(pause)
             while to_end and response.num_bytes_downloaded < FILM_BYTES:
                 await anext(chunks)
-    except (TimeoutError, httpx.HTTPError):
+    except TimeoutError, httpx.HTTPError:
         return math.inf
     return took
 

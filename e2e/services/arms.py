@@ -43,7 +43,7 @@ class Arm:
     results: Results
     via: bool = False  # clients use /via/ on the API's port, instead of the route's own port
 
-    def under_via(self) -> "Arm":
+    def under_via(self) -> Arm:
         return replace(self, via=True)
 
     @property

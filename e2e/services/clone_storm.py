@@ -98,7 +98,7 @@ async def crawl_page(url: str, address: str, window: Span, frontier: links.Front
     try:
         async with asyncio.timeout(CRAWLER_TIMEOUT), httpx.AsyncClient(transport=transport, timeout=None) as client:
             response = await client.get(url + path, headers=headers)
-    except (TimeoutError, httpx.TransportError):
+    except TimeoutError, httpx.TransportError:
         return False
     if frontier:
         frontier.follow(response)

@@ -81,7 +81,7 @@ async def first_visit(url: str, path: str, address: str) -> float:
             if not requests:
                 raise RuntimeError(f"{path} has no assets")
             assets = await asyncio.gather(*requests, return_exceptions=True)
-    except (TimeoutError, httpx.HTTPError):
+    except TimeoutError, httpx.HTTPError:
         return float("inf")
     whole = all(isinstance(asset, httpx.Response) and asset.is_success for asset in assets)
     return time.monotonic() - start if whole else float("inf")

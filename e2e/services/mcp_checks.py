@@ -14,7 +14,7 @@ from arms import BACKEND_PORT, HOST, Arm, execute
 from mcp_server import Mode
 
 CLIENTS = 20
-TYPESCRIPT_CLIENT = Path(__file__).parents[1] / "build/e2e/services/mcp_client.js"
+TYPESCRIPT_CLIENT = Path(__file__).parent / "mcp_client.ts"
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,6 @@
 import { abortReason, throwIfAborted } from "../../../websocket/js/react-native.mjs";
-import { AquiferError } from "./error.js";
-import { onAbort } from "./stream.js";
+import { AquiferError } from "./error.ts";
+import { onAbort } from "./stream.ts";
 
 export const DEFAULT_TIMEOUT_MS = 30_000;
 const MIN_DELAY_MS = 50;

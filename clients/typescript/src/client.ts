@@ -1,16 +1,16 @@
-import { Backoff } from "./backoff.js";
-import { AquiferError, checkStatus, SkippedNodesError } from "./error.js";
-import type { HeaderChanges, Job, JobEvent, JobFilter, Outcome, Receipt, Submission } from "./job.js";
-import { type MapOptions, Mapper } from "./map.js";
-import { OwnerCache } from "./owners.js";
-import { persist, resumable } from "./resume.js";
-import { Semaphore } from "./semaphore.js";
-import type { Appended, SessionName } from "./session-name.js";
-import { parseEvents } from "./sse.js";
-import { chunks, endsWithin, onAbort, watchedJSON } from "./stream.js";
-import { Waits } from "./wait.js";
-import type { WaitApi } from "./wait-page.js";
-import { Watchdog } from "./watchdog.js";
+import { Backoff } from "./backoff.ts";
+import { AquiferError, checkStatus, SkippedNodesError } from "./error.ts";
+import type { HeaderChanges, Job, JobEvent, JobFilter, Outcome, Receipt, Submission } from "./job.ts";
+import { type MapOptions, Mapper } from "./map.ts";
+import { OwnerCache } from "./owners.ts";
+import { persist, resumable } from "./resume.ts";
+import { Semaphore } from "./semaphore.ts";
+import type { Appended, SessionName } from "./session-name.ts";
+import { parseEvents } from "./sse.ts";
+import { chunks, endsWithin, onAbort, watchedJSON } from "./stream.ts";
+import { Waits } from "./wait.ts";
+import type { WaitApi } from "./wait-page.ts";
+import { Watchdog } from "./watchdog.ts";
 
 // How long to wait for the node to end a stream after its final event.
 const LINGER_MS = 1000;

@@ -19,10 +19,10 @@ export {
 } from "../../../websocket/js/aquifer.mjs";
 export { ReplayEventSource } from "../../../websocket/js/event-source.mjs";
 export { type ReplayInit, replayFetch, resumeAnswer } from "../../../websocket/js/replay-fetch.mjs";
-export { type CallOptions, Client, type ClientOptions, type WatchOptions } from "./client.js";
-export { AquiferError, MapError, SkippedNodesError } from "./error.js";
-export type * from "./job.js";
-export type { MapOptions, MapProgress } from "./map.js";
-export { type ResumingFetchOptions, resumingFetch } from "./resuming-fetch.js";
-export type * from "./session-name.js";
-export { verifyWebhook, WebhookVerificationError } from "./webhook.js";
+export { type CallOptions, Client, type ClientOptions, type WatchOptions } from "./client.ts";
+export { AquiferError, MapError, SkippedNodesError } from "./error.ts";
+export type * from "./job.ts";
+export type { MapOptions, MapProgress } from "./map.ts";
+export { type ResumingFetchOptions, resumingFetch } from "./resuming-fetch.ts";
+export type * from "./session-name.ts";
+export { verifyWebhook, WebhookVerificationError } from "./webhook.ts";

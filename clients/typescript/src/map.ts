@@ -1,10 +1,10 @@
 import { throwIfAborted } from "../../../websocket/js/react-native.mjs";
-import { type Backoff, DEFAULT_TIMEOUT_MS, outage, sleep } from "./backoff.js";
-import { AquiferError, MapError } from "./error.js";
-import type { Job, Receipt, Submission } from "./job.js";
-import { Spool } from "./spool.js";
-import { abortable } from "./stream.js";
-import { isTemporary, LONG_WAIT_MS, MAX_IDS, readPage, SHORT_WAIT_MS, type WaitApi } from "./wait-page.js";
+import { type Backoff, DEFAULT_TIMEOUT_MS, outage, sleep } from "./backoff.ts";
+import { AquiferError, MapError } from "./error.ts";
+import type { Job, Receipt, Submission } from "./job.ts";
+import { Spool } from "./spool.ts";
+import { abortable } from "./stream.ts";
+import { isTemporary, LONG_WAIT_MS, MAX_IDS, readPage, SHORT_WAIT_MS, type WaitApi } from "./wait-page.ts";
 
 // Half of a node's default limit on a body.
 const BATCH_LENGTH = 512 << 10;

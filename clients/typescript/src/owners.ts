@@ -1,4 +1,4 @@
-import type { Receipt, Submission } from "./job.js";
+import type { Receipt, Submission } from "./job.ts";
 
 const HINT_HEADERS = ["X-Aquifer-Prefer-Node", "Fly-Prefer-Instance-Id"];
 const NODE_ID = /^[!-~]{1,128}$/;

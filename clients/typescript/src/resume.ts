@@ -1,8 +1,8 @@
 import { abortReason, streamedResponse } from "../../../websocket/js/react-native.mjs";
-import { Backoff } from "./backoff.js";
-import { AquiferError, isTransient } from "./error.js";
-import { chunks, endsWithin, onAbort } from "./stream.js";
-import type { Watchdog } from "./watchdog.js";
+import { Backoff } from "./backoff.ts";
+import { AquiferError, isTransient } from "./error.ts";
+import { chunks, endsWithin, onAbort } from "./stream.ts";
+import type { Watchdog } from "./watchdog.ts";
 
 // SDKs close a stream right after its last event. A body that ends this soon afterwards is not abandoned.
 const GRACE_MS = 250;
@@ -90,7 +90,7 @@ async function* follow(source: Source): AsyncGenerator<Uint8Array, void> {
   const attempt = source.first.headers.get("X-Aqueduct-Attempt");
   let offset = 0;
   const rest = (signal: AbortSignal) => source.reopen(`?offset=${offset}&attempt=${attempt}`, signal);
-  for (let response = source.first; ; ) {
+  for (let response = source.first; ;) {
     const start = offset;
     let ended = false;
     try {

@@ -1,9 +1,9 @@
 import { randomUuid } from "../../../websocket/js/aquifer.mjs";
-import { Backoff } from "./backoff.js";
-import { checkStatus } from "./error.js";
-import { persist, resumable } from "./resume.js";
-import { onAbort } from "./stream.js";
-import { Watchdog } from "./watchdog.js";
+import { Backoff } from "./backoff.ts";
+import { checkStatus } from "./error.ts";
+import { persist, resumable } from "./resume.ts";
+import { onAbort } from "./stream.ts";
+import { Watchdog } from "./watchdog.ts";
 
 // Marks a call that may have arrived before. The node rejects it, with the same header, if it could run twice.
 const RESENT = "X-Aqueduct-Resent";

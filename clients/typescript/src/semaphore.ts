@@ -1,5 +1,5 @@
 import { abortReason } from "../../../websocket/js/react-native.mjs";
-import { onAbort } from "./stream.js";
+import { onAbort } from "./stream.ts";
 
 /** Runs a limited number of tasks at a time, in the order of their arrival. */
 export class Semaphore {

@@ -1,4 +1,4 @@
-import type { Job } from "./job.js";
+import type { Job } from "./job.ts";
 
 const MEMORY_BYTES = 8 << 20;
 // The memory of a job without its body.
@@ -100,7 +100,7 @@ function openFiles(): Files | undefined {
 
 function write(fs: FileSystem, file: number, data: Uint8Array, position: number): void {
   try {
-    for (let at = 0; at < data.length; ) at += fs.writeSync(file, data, at, data.length - at, position + at);
+    for (let at = 0; at < data.length;) at += fs.writeSync(file, data, at, data.length - at, position + at);
   } catch (cause) {
     throw new Error(`cannot keep a result in the temporary folder until its turn: ${cause}`, { cause });
   }

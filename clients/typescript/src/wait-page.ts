@@ -1,5 +1,5 @@
-import { AquiferError, isTransient } from "./error.js";
-import type { Job } from "./job.js";
+import { AquiferError, isTransient } from "./error.ts";
+import type { Job } from "./job.ts";
 
 export const MAX_IDS = 1000;
 export const LONG_WAIT_MS = 20_000;

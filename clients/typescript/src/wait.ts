@@ -1,7 +1,7 @@
 import { abortReason } from "../../../websocket/js/react-native.mjs";
-import { type Backoff, outage, sleep } from "./backoff.js";
-import type { Job } from "./job.js";
-import { onAbort } from "./stream.js";
+import { type Backoff, outage, sleep } from "./backoff.ts";
+import type { Job } from "./job.ts";
+import { onAbort } from "./stream.ts";
 import {
   isTemporary,
   LONG_WAIT_MS,
@@ -11,7 +11,7 @@ import {
   SHORT_WAIT_MS,
   type WaitApi,
   type WaitPage,
-} from "./wait-page.js";
+} from "./wait-page.ts";
 
 // How many open requests may have fewer than MAX_IDS jobs. The last of them is short, so that a new job soon joins one.
 const MAX_PARTIAL = 4;

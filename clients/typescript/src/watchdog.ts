@@ -1,6 +1,6 @@
-import { sleep } from "./backoff.js";
-import { AquiferError, isTransient } from "./error.js";
-import { onAbort } from "./stream.js";
+import { sleep } from "./backoff.ts";
+import { AquiferError, isTransient } from "./error.ts";
+import { onAbort } from "./stream.ts";
 
 const MIN_PROBE_DELAY_MS = 10_000;
 const MAX_PROBE_DELAY_MS = 60_000;

@@ -1,4 +1,4 @@
-import type { Outcome } from "./job.js";
+import type { Outcome } from "./job.ts";
 
 const TOLERANCE_SECONDS = 300;
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { Client, type JobFilter, SkippedNodesError } from "aquifer-client";
-import { start, TOKEN } from "./harness.js";
+import { start, TOKEN } from "./harness.ts";
 
 const { node, endpoint } = await start();
 const client = new Client(node, { token: TOKEN });

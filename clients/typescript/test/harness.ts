@@ -157,7 +157,7 @@ export async function startLink(t: TestContext, node: string): Promise<Link> {
     sockets.add(client);
     client.on("data", (data) => link.requests.push(...(data.toString().match(/^[A-Z]+ \S+(?= HTTP\/1)/gm) ?? [])));
     client.pipe(upstream);
-    upstream.on("data", (data) => client.write(link.rewrite(data)));
+    upstream.on("data", (data: Buffer) => client.write(link.rewrite(data)));
     upstream.on("error", () => {}).on("close", () => client.end());
     return client.on("error", () => {}).on("close", () => upstream.destroy());
   });

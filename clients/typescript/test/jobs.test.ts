@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AquiferError, Client, type JobEvent } from "aquifer-client";
-import { start, startLink, TOKEN } from "./harness.js";
+import { start, startLink, TOKEN } from "./harness.ts";
 
 const { node, endpoint } = await start();
 const client = new Client(node, { token: TOKEN });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AquiferError, Client, type Job, MapError, type MapProgress, type Submission } from "aquifer-client";
-import { type Endpoint, start, startLink, TOKEN } from "./harness.js";
+import { type Endpoint, start, startLink, TOKEN } from "./harness.ts";
 
 const { node, endpoint } = await start();
 const client = new Client(node, { token: TOKEN });

@@ -7,8 +7,8 @@ import { text } from "node:stream/consumers";
 import { afterEach, type TestContext, test } from "node:test";
 import type { ReplayInit } from "aquifer-client";
 import type NodeSocket from "ws";
-import { type Link, start, startLink, startSite, TOKEN } from "./harness.js";
-import { type Phone, type PhoneOptions, startPhone } from "./phone.js";
+import { type Link, start, startLink, startSite, TOKEN } from "./harness.ts";
+import { type Phone, type PhoneOptions, startPhone } from "./phone.ts";
 
 const { site, backend, server } = await startSite();
 afterEach(() => backend.removeAllListeners("connection"));
@@ -31,6 +31,8 @@ const ROUTER = `
   globalThis.location = new URL("http://127.0.0.1:8081");
   globalThis.fetch = ((inner) => (...args) => inner(...args))(fetch);`;
 const WITHOUT_EVENTS = "delete globalThis.Event; delete globalThis.EventTarget;";
+// The signals of React Native 0.86 store no reason.
+const WITHOUT_REASONS = "delete AbortSignal.prototype.reason; delete AbortSignal.prototype.throwIfAborted;";
 
 async function nextChat(): Promise<{ question: string; backend: http.ServerResponse }> {
   const [request, backend] = await once(server, "chat");
@@ -95,7 +97,7 @@ test("replayFetch resumes a Request", async (t) => {
 });
 
 test("an abort rejects with an AbortError, and stops the backend", async (t) => {
-  const phone = startPhone();
+  const phone = startPhone({ setup: WITHOUT_REASONS });
   const stop = new phone.globals.AbortController();
   const { backend, response } = await ask(t, phone, { signal: stop.signal });
   const reading = response.text();
@@ -148,7 +150,7 @@ test("resumingFetch continues a call through a cut", async (t) => {
 });
 
 test("Client waits for a job, until its signal aborts", async () => {
-  const [{ client, globals }, target] = [startPhone(), endpoint()];
+  const [{ client, globals }, target] = [startPhone({ setup: WITHOUT_REASONS }), endpoint()];
   const jobs = new client.Client(node, { token: TOKEN });
   const { job_id } = await jobs.submit(target.job());
   const stop = new globals.AbortController();

@@ -9,7 +9,7 @@ import { createRequire } from "node:module";
 import { basename, dirname, join } from "node:path";
 import vm from "node:vm";
 import type * as Package from "aquifer-client";
-import { blobModule, fetchModule, socketModule } from "./phone-native.js";
+import { blobModule, fetchModule, socketModule } from "./phone-native.ts";
 
 const PACKAGES = process.env.PHONE_PACKAGES ?? assert.fail("PHONE_PACKAGES is not set");
 const nodeRequire = createRequire(join(PACKAGES, "index.js"));
@@ -97,7 +97,7 @@ export function startPhone({ bare, withoutCrypto, setup = "" }: PhoneOptions = {
   const warnings: string[] = [];
   const plainRequests: string[] = [];
   // Hermes and React Native's C++ code provide these.
-  const engine = { atob, btoa, clearTimeout, performance, setTimeout, TextEncoder, RN$Bridgeless: true };
+  const engine = { atob, btoa, clearTimeout, performance, setTimeout, TextDecoder, TextEncoder, RN$Bridgeless: true };
   const console = { ...globalThis.console, warn: (text: string) => warnings.push(text) };
   const context = vm.createContext({ ...engine, console, __DEV__: false });
   const globals: typeof globalThis = vm.runInContext("globalThis.global = globalThis", context);

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 import { format } from "node:util";
 import { Client } from "aquifer-client";
-import { aquifer, SECRET, start, startSite } from "./harness.js";
+import { aquifer, SECRET, start, startSite } from "./harness.ts";
 
 const sink = await aquifer(["sink", "--listen", "127.0.0.1:0"]);
 const { node, endpoint } = await start({
@@ -20,8 +20,8 @@ const remaining = new Set(readdirSync(folder));
 
 /** Runs the example under a heading, and returns its exports and a function that returns its output. */
 async function run<Exports>(t: TestContext, heading: string, addresses: Record<string, string> = {}) {
-  const file = new URL(`${heading}.js`, folder);
-  remaining.delete(`${heading}.js`);
+  const file = new URL(`${heading}.ts`, folder);
+  remaining.delete(`${heading}.ts`);
   let source = readFileSync(file, "utf8");
   for (const [from, to] of Object.entries({ ...addresses, "http://localhost:8080": node })) {
     source = source.replaceAll(from, to);

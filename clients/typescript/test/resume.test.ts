@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { type TestContext, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { AquiferError, Client, type ResumingFetchOptions, resumingFetch } from "aquifer-client";
-import { start, startLink, TOKEN } from "./harness.js";
+import { start, startLink, TOKEN } from "./harness.ts";
 
 const { node, endpoint } = await start();
 const client = new Client(node, { token: TOKEN });

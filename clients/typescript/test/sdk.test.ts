@@ -8,7 +8,7 @@ import { constants, createGzip } from "node:zlib";
 import Anthropic from "@anthropic-ai/sdk";
 import { resumingFetch } from "aquifer-client";
 import OpenAI from "openai";
-import { start, startLink, TOKEN } from "./harness.js";
+import { start, startLink, TOKEN } from "./harness.ts";
 
 const { node, endpoint } = await start();
 const prompt = { model: "m", max_tokens: 10, messages: [{ role: "user" as const, content: "Hello" }] };

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Client, verifyWebhook, WebhookVerificationError } from "aquifer-client";
-import { SECRET, start, TOKEN } from "./harness.js";
+import { SECRET, start, TOKEN } from "./harness.ts";
 
 const secret = (fill: number) => `whsec_${Buffer.alloc(32, fill).toString("base64")}`;
 const { node, endpoint } = await start({ AQUIFER_WEBHOOK_SECRET: `${secret(1)},${SECRET}` });

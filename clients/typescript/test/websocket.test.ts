@@ -8,7 +8,7 @@ import { buildSchema } from "graphql";
 import { createClient } from "graphql-ws";
 import { useServer } from "graphql-ws/use/ws";
 import NodeSocket from "ws";
-import { startLink, startSite } from "./harness.js";
+import { startLink, startSite } from "./harness.ts";
 
 const { site, backend } = await startSite();
 afterEach(() => backend.removeAllListeners("connection"));

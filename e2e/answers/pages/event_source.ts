@@ -1,4 +1,4 @@
-import { answer, expose, prompt } from "./harness.js";
+import { answer, expose, prompt } from "./harness.ts";
 
 let source: EventSource;
 

@@ -1,4 +1,4 @@
-import { answer, describe, endWith, expose, options, prompt } from "./harness.js";
+import { answer, describe, endWith, expose, options, prompt } from "./harness.ts";
 
 const abort = new AbortController();
 let reader: ReadableStreamDefaultReader<Uint8Array> | undefined;

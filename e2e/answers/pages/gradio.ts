@@ -1,5 +1,5 @@
 // Gradio brings its own page, so the harness injects this script as its user.
-import { answer, expose, prompt } from "./harness.js";
+import { answer, expose, prompt } from "./harness.ts";
 
 function ask(): void {
   document.querySelector("textarea")?.focus();

@@ -1,5 +1,5 @@
 import { Client, StreamableHTTPClientTransport } from "@modelcontextprotocol/client";
-import { answer, endWith, expose, observeNextResponse, prompt } from "./harness.js";
+import { answer, endWith, expose, observeNextResponse, prompt } from "./harness.ts";
 
 const client = new Client({ name: "page", version: "1" }, { versionNegotiation: { mode: "auto" } });
 

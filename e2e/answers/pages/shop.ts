@@ -1,5 +1,5 @@
 // An ordinary application. Each of its requests adds one detail.
-import { answer, describe, endWith, expose } from "./harness.js";
+import { answer, describe, endWith, expose } from "./harness.ts";
 
 const elsewhere = `https://other-${location.host}/shop/echo`;
 const upload = new FormData();

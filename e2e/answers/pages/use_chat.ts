@@ -2,7 +2,7 @@ import { useChat } from "@ai-sdk/react";
 import { DefaultChatTransport, isTextUIPart } from "ai";
 import { createElement } from "react";
 import { createRoot } from "react-dom/client";
-import { answer, endWith, expose, observeNextResponse, options, prompt } from "./harness.js";
+import { answer, endWith, expose, observeNextResponse, options, prompt } from "./harness.ts";
 
 declare global {
   interface RequestInit {

@@ -1,5 +1,5 @@
 import { Server } from "socket.io";
-import { record, seconds, server } from "./feed.js";
+import { record, seconds, server } from "./feed.ts";
 
 new Server(server).on("connection", async (socket) => {
   socket.on("record", record);

@@ -1,7 +1,7 @@
 import { initTRPC } from "@trpc/server";
 import { applyWSSHandler } from "@trpc/server/adapters/ws";
 import { WebSocketServer } from "ws";
-import { record, seconds, server } from "./feed.js";
+import { record, seconds, server } from "./feed.ts";
 
 const trpc = initTRPC.create();
 const router = trpc.router({

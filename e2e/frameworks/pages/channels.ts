@@ -1,4 +1,4 @@
-import { received, sendWith } from "./harness.js";
+import { received, sendWith } from "./harness.ts";
 
 // Channels has no client, so the page reconnects by itself.
 function connect(): void {

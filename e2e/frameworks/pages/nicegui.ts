@@ -1,4 +1,4 @@
-import { received, sendWith } from "./harness.js";
+import { received, sendWith } from "./harness.ts";
 
 declare function emitEvent(name: string, text: string): void;
 

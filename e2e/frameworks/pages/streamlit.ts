@@ -1,4 +1,4 @@
-import { received, sendWith } from "./harness.js";
+import { received, sendWith } from "./harness.ts";
 
 const shown = new Set<string>();
 

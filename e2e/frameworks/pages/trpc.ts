@@ -1,6 +1,6 @@
 import { createTRPCClient, createWSClient, wsLink } from "@trpc/client";
-import type { Router } from "../apps/trpc_site.js";
-import { received, sendWith } from "./harness.js";
+import type { Router } from "../apps/trpc_site.ts";
+import { received, sendWith } from "./harness.ts";
 
 const client = createWSClient({ url: `ws://${location.host}/trpc`, keepAlive: { enabled: true } });
 const trpc = createTRPCClient<Router>({ links: [wsLink({ client })] });

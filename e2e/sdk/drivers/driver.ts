@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import Anthropic from "@anthropic-ai/sdk";
 import { Octokit } from "@octokit/rest";
 import OpenAI from "openai";
-import { resumingFetch } from "../../../clients/typescript/src/resuming-fetch.js";
+import { resumingFetch } from "../../../clients/typescript/src/resuming-fetch.ts";
 
 interface Call {
   model: string;

@@ -1,5 +1,5 @@
 import Fastify from "fastify";
-import { query } from "./pool.js";
+import { query } from "./pool.ts";
 
 let running = 0;
 let peak = 0;

@@ -1,7 +1,7 @@
 import { createServer } from "node:http";
 import { buildSchema } from "graphql";
 import { createHandler } from "graphql-http/lib/use/http";
-import { query } from "./pool.js";
+import { query } from "./pool.ts";
 
 const graphql = createHandler({
   schema: buildSchema("type Query { products: String! }"),
