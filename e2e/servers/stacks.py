@@ -6,7 +6,6 @@ import os
 import signal
 import subprocess
 import sys
-import sysconfig
 from pathlib import Path
 
 from processes import Program
@@ -15,7 +14,6 @@ PORT = "3000"
 ADDRESS = f"127.0.0.1:{PORT}"
 BACKEND = f"http://{ADDRESS}"
 APPS = Path(__file__).parent / "apps"
-COMPILED_APPS = Path(__file__).parents[1] / "build/e2e/servers/apps"
 SPRING_SITE = Path(__file__).parents[2] / ".tools/e2e-spring"
 APACHE_MODULES = Path("/usr/lib/apache2/modules")
 
@@ -41,7 +39,7 @@ def puma(threads: int) -> Program:
 
 
 def node_js(app: str) -> Program:
-    return server("node", COMPILED_APPS / f"{app}.js", PORT=PORT)
+    return server("node", APPS / f"{app}.ts", PORT=PORT)
 
 
 def python(module: str, *args: str) -> Program:
@@ -58,9 +56,12 @@ def uvicorn(app: str) -> Program:
 
 
 def uwsgi(workers: int) -> Program:
-    """In HTTP mode, uWSGI closes each connection after one response, and does not announce that."""
+    """In HTTP mode, uWSGI closes each connection after one response, and does not announce that.
+
+    Its plugin embeds Debian's Python, so the site runs on Debian's Django.
+    """
     flags = "--plugins=http,python3", f"--http={ADDRESS}", f"--processes={workers}", "--module=django_site:wsgi"
-    return server("uwsgi", *flags, PYTHONPATH=f"{APPS}:{sysconfig.get_path('purelib')}", PYTHONDONTWRITEBYTECODE="1")
+    return server("uwsgi", *flags, PYTHONPATH=str(APPS), PYTHONDONTWRITEBYTECODE="1")
 
 
 def spring_boot() -> Program:
