@@ -90,7 +90,7 @@ func TestOwnershipWithMismatchedSecrets(t *testing.T) {
 		for pause, want := range map[time.Duration]string{time.Microsecond: c.stand, 10 * time.Second: c.late} {
 			t.Run(fmt.Sprint(c, pause), func(t *testing.T) {
 				withAuthCheck(t, 4, c.secrets, func(t *testing.T, w *testCluster) {
-					for _, id := range strings.Fields(c.down) {
+					for id := range strings.FieldsSeq(c.down) {
 						w.nodes[id].kill()
 					}
 					started := strings.Fields(c.order)

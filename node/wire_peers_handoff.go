@@ -61,7 +61,7 @@ func (w *peerWiring) addFinishedJobs(enabled func() bool) {
 
 // addRebalancing registers the return of waiting work to its owners. The handoff runs it.
 func (w *peerWiring) addRebalancing() *rebalance.Service {
-	s := &rebalance.Service{Config: rebalance.Config{
+	s := &rebalance.Service{
 		Cluster: w.cluster, Mover: w.mover, Jobs: w.jobs.queue, Webhooks: w.jobs.webhooks, Override: w.limits.policy.Override, Logger: w.deps.Logger,
 		Guards:   w.cfg.describeGuards(),
 		Room:     w.jobs.admission.Room,
@@ -69,8 +69,7 @@ func (w *peerWiring) addRebalancing() *rebalance.Service {
 		Enabled: func() bool {
 			leaves := w.draining.Load() || w.inDrainedRegion()
 			return !leaves && !w.cfg.placedByControlPlane()
-		},
-	}}
+		}}
 	w.register(feature{
 		Name: "rebalancing", Routes: peerRoute(rebalance.Path, s),
 		Configure: func(c *api.Config) { c.MovesJobs = func() bool { return w.mover.Moving() || w.draining.Load() } },

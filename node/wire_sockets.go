@@ -20,7 +20,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/sessions"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/load"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/sockets"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/websocket"
@@ -223,7 +222,7 @@ func (w *socketWiring) newSessionService(s *sockets.Store) (*sessions.Service, *
 	var dial websocket.DialFunc
 	if w.peers.failover != nil {
 		c.Regions = sessions.OtherRegions{
-			Regions: exchange.Regions{Router: w.peers.regions}, Failover: w.peers.failover, Moves: w.peers.regionMoves, Signer: w.peers.regionSigner,
+			Router: w.peers.regions, Failover: w.peers.failover, Moves: w.peers.regionMoves, Signer: w.peers.regionSigner,
 			TTL: seconds(w.cfg.WebSocket.StreamTTLSeconds),
 		}
 		dial = w.peers.regionClient.Dial

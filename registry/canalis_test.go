@@ -125,7 +125,7 @@ func TestCanalisKeepsABacklog(t *testing.T) {
 			s.Errorf("the node was called at %v", a.at)
 		}
 		s.answered("/jobs", fmt.Sprintf(bare, "ada"), http.StatusCreated, `{"job_id":"6"}`)
-	}, reports(registry.Report{Load: registry.Load{HTTPCapacity: 1}}))
+	}, reports(registry.Report{HTTPCapacity: 1}))
 }
 
 // A stream is relayed to the client as it arrives.

@@ -39,7 +39,7 @@ func pebbleOn(t *testing.T, fs vfs.FS) transcript.Store {
 }
 
 func valkeyOn(t *testing.T, server *valkeytest.Server) transcript.Store {
-	l, err := link.New(link.Config{Target: link.Target{URL: server.URL()}, Timeout: time.Minute, Logger: slog.New(slog.DiscardHandler)})
+	l, err := link.New(link.Config{URL: server.URL(), Timeout: time.Minute, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

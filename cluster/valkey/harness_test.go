@@ -52,7 +52,7 @@ func config(t *testing.T, url string, self cluster.Member) valkey.Config {
 // linked returns a Link to a Valkey with the given call timeout.
 func linked(t testing.TB, url string, timeout time.Duration) *link.Link {
 	t.Helper()
-	l, err := link.New(link.Config{Target: link.Target{URL: url}, Timeout: timeout, Logger: nopLogger()})
+	l, err := link.New(link.Config{URL: url, Timeout: timeout, Logger: nopLogger()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -83,7 +83,7 @@ func (c *costCmd) measureJobs(ctx context.Context, servers rig) (s costSample, e
 }
 
 func (c *costCmd) measureCalls(ctx context.Context, servers rig) (s costSample, err error) {
-	r, w := routeRig{servers: servers}, &routeLoad{routeWorkload: routeWorkload{BodyKB: 1}}
+	r, w := routeRig{servers: servers}, &routeLoad{BodyKB: 1}
 	body := chatBody(1000, false)
 	if c.Pool {
 		w.BodyKB, body = poolBodyKB, conversationBody(poolBodyKB*1000)
@@ -133,7 +133,7 @@ func conversationOf(n int) int { return n/1000*100 + n%100 }
 func (b builds) callInTurn(ctx context.Context, body string, want []byte, next func() (n int, ok bool)) error {
 	var callers [2]routeCaller
 	for i, node := range b {
-		callers[i] = routeCaller{conn: conn{addr: node.Addr}, request: newChatRequest(node.Addr, routePath, body), want: want}
+		callers[i] = routeCaller{addr: node.Addr, request: newChatRequest(node.Addr, routePath, body), want: want}
 	}
 	defer callers[0].close()
 	defer callers[1].close()

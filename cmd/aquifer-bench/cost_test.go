@@ -73,7 +73,7 @@ func TestCostFailsIfOneBuildDoesNotStart(t *testing.T) {
 }
 
 func TestCostFailsIfABuildUsedNoMeasurableTime(t *testing.T) {
-	c := costCmd{nodeOptions: nodeOptions{Dir: t.TempDir()}, Requests: 1, Rounds: 1}
+	c := costCmd{Dir: t.TempDir(), Requests: 1, Rounds: 1}
 	_, err := c.series(t.Context(), "jobs", func(context.Context, rig) (costSample, error) { return costSample{10_000, 0}, nil }, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "--requests 1 is too few") {
 		t.Errorf("got %v", err)

@@ -57,7 +57,7 @@ func TestDescendantsIncludeWorkers(t *testing.T) {
 }
 
 func TestReencodedResponsesMustKeepTheirText(t *testing.T) {
-	l := routeLoad{routeWorkload: routeWorkload{BodyKB: 1}, path: chatPath, reencoded: true, headers: portkeyHeaders("target")}
+	l := routeLoad{BodyKB: 1, path: chatPath, reencoded: true, headers: portkeyHeaders("target")}
 	for body, intact := range map[string]bool{`{"content":"` + completionText() + `"}`: true, `{"content":"other"}`: false} {
 		b, _ := countingBuilds(t, body)
 		c := l.newCaller(b[0].Addr, "{}")

@@ -108,7 +108,7 @@ func (l *routeLoad) newCaller(addr, body string) *routeCaller {
 	if l.Web {
 		return newPageCaller(cmp.Or(l.site, addr), l.BodyKB*1000)
 	}
-	c := &routeCaller{conn: conn{addr: addr}, request: newChatRequest(addr, l.path, body, l.headers...), reencoded: l.reencoded}
+	c := &routeCaller{addr: addr, request: newChatRequest(addr, l.path, body, l.headers...), reencoded: l.reencoded}
 	c.want = chatCompletion(l.BodyKB*1000, l.outputTokens())
 	if l.reencoded {
 		c.want = []byte(completionText())

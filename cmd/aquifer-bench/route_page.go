@@ -33,5 +33,5 @@ func inChunks(page []byte) []byte {
 // newPageCaller returns a caller that loads a page of the given size in place of a chat completion.
 func newPageCaller(addr string, size int) *routeCaller {
 	_, want := page(size)
-	return &routeCaller{conn: conn{addr: addr}, request: chatRequest{bytes: fmt.Appendf(nil, pageRequest, addr)}, want: want}
+	return &routeCaller{addr: addr, request: chatRequest{bytes: fmt.Appendf(nil, pageRequest, addr)}, want: want}
 }

@@ -7,7 +7,7 @@ import (
 
 func TestOvertakes(t *testing.T) {
 	sent := func(key string, seconds ...int64) entry {
-		e := entry{submission: submission{Key: key}}
+		e := entry{Key: key}
 		for _, s := range seconds {
 			e.Calls = append(e.Calls, event{At: time.Unix(s, 0)})
 		}

@@ -52,7 +52,7 @@ func (c *regionLossCmd) Run(ctx context.Context, s commandline.Streams) error {
 	} {
 		if c.Only == nil || slices.Contains(c.Only, it.name) {
 			r := &lossRun{cmd: c, lossScenario: it}
-			rounds = append(rounds, round{scenario: scenario{name: it.name, maxAckWait: failoverLimit}, provider: "gossip", ownFleet: r.run})
+			rounds = append(rounds, round{name: it.name, maxAckWait: failoverLimit, provider: "gossip", ownFleet: r.run})
 		}
 	}
 	return c.run(ctx, rounds, c.Rate, s)

@@ -31,7 +31,7 @@ type lossRun struct {
 }
 
 func (r *lossRun) run(ctx context.Context, dir string) (a account, err error) {
-	r.testbed = &testbed{setup: setup{times: defaultTimes()}, ledger: newLedger()}
+	r.testbed = &testbed{times: defaultTimes(), ledger: newLedger()}
 	r.ledger.replication, r.times.settle = true, 2*patience
 	if err := r.startSinks(); err != nil {
 		return a, err

@@ -19,7 +19,7 @@ func TestReplicationVerdict(t *testing.T) {
 	}
 	copied, local, once := []event{{Job: id, Replicated: true}}, []event{{Job: id}}, []event{done("n2", 9)}
 	twoJobs := entry{Receipts: append(copied, event{Job: other}), Hooks: append(once, event{Job: other})}
-	cancelled := entry{Receipts: copied, Hooks: once, submission: submission{Cancelled: at(1)}, Calls: []event{run("n2", 8)}}
+	cancelled := entry{Receipts: copied, Hooks: once, Cancelled: at(1), Calls: []event{run("n2", 8)}}
 	for name, c := range map[string]struct {
 		entry
 		disturbed []disturbance
@@ -30,7 +30,7 @@ func TestReplicationVerdict(t *testing.T) {
 		"lost without Valkey":      {entry{Receipts: local}, during(caseNotCopied, 0, 5), ""},
 		"lost although Valkey ran": {entry{Receipts: local}, during(caseDied, 0, 0), "lost"},
 		"second job lost":          {entry{Receipts: twoJobs.Receipts, Hooks: once}, during(caseKeyAgain, 4, 6), "lost"},
-		"demand ignored":           {entry{submission: submission{Key: demandSuffix}, Receipts: local, Hooks: once}, nil, "acknowledged without"},
+		"demand ignored":           {entry{Key: demandSuffix, Receipts: local, Hooks: once}, nil, "acknowledged without"},
 		"in flight":                {entry{Receipts: copied, Hooks: once, Calls: []event{run("n1", 2), run("n2", 8)}}, during(caseDied, 2, 2), ""},
 		"long before the death":    {entry{Receipts: copied, Hooks: once, Calls: []event{run("n1", 2), run("n2", 8)}}, during(caseDied, 4, 4), "executed twice"},
 		"repeated before a death":  {entry{Receipts: copied, Hooks: once, Calls: []event{run("n2", 2), run("n1", 8)}}, during(caseDied, 8, 8), "executed twice"},
@@ -39,7 +39,7 @@ func TestReplicationVerdict(t *testing.T) {
 		"long after the cut":       {entry{Receipts: copied, Hooks: []event{done("n2", 2), done("n1", 8)}}, during(caseCutOff, 1, 6), "webhook twice"},
 		"key again without Valkey": {twoJobs, during(caseKeyAgain, 4, 6), ""},
 		"key again after a death":  {twoJobs, during(caseDied, 5, 5), "two jobs"},
-		"early":                    {entry{submission: submission{Key: delayedSuffix}, Receipts: copied, Hooks: once, Calls: []event{run("n1", 2)}}, nil, "sent before"},
+		"early":                    {entry{Key: delayedSuffix, Receipts: copied, Hooks: once, Calls: []event{run("n1", 2)}}, nil, "sent before"},
 		"another body":             {entry{Receipts: copied, Hooks: once, Calls: []event{{Job: id, Damaged: true}}}, nil, "sent with another body"},
 		"cancellation not copied":  {cancelled, during(caseDied, 1, 1), ""},
 		"cancellation forgotten":   {cancelled, during(caseDied, 4, 4), "sent after"},
@@ -58,10 +58,10 @@ func TestDelayCountsFromTheMillisecondOfTheSubmission(t *testing.T) {
 	due := start.Add(jobDelay)
 	for called, faults := range map[time.Time]int{due: 0, due.Add(-time.Microsecond): 1} {
 		e := entry{
-			submission: submission{Key: delayedSuffix, Sent: start.Add(900 * time.Microsecond)},
-			Receipts:   []event{{Job: id, Replicated: true}},
-			Calls:      []event{{At: called, Job: id}},
-			Hooks:      []event{{At: due, Job: id, Status: "completed"}},
+			Key: delayedSuffix, Sent: start.Add(900 * time.Microsecond),
+			Receipts: []event{{Job: id, Replicated: true}},
+			Calls:    []event{{At: called, Job: id}},
+			Hooks:    []event{{At: due, Job: id, Status: "completed"}},
 		}
 		a := account{TwiceBecause: map[string]int{}, HooksBecause: map[string]int{}}
 		a.judgeReplicated(&e, nil)

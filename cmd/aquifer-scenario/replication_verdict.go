@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -147,15 +148,16 @@ func losesCancellation(disturbed []disturbance, e *entry, c event) bool {
 // describe returns a key's history and the run's disturbances, with times in ms since the key was sent.
 func describe(e *entry, disturbed []disturbance) string {
 	since := func(t time.Time) int64 { return t.Sub(e.Sent).Milliseconds() }
-	text := fmt.Sprintf("%s of %s, sent at %s, %s", e.Key, e.User, e.Sent.UTC().Format("15:04:05.000"), history(e))
+	var text strings.Builder
+	text.WriteString(fmt.Sprintf("%s of %s, sent at %s, %s", e.Key, e.User, e.Sent.UTC().Format("15:04:05.000"), history(e)))
 	if !e.Cancelled.IsZero() {
-		text += fmt.Sprintf("; cancelled after %d ms", since(e.Cancelled))
+		text.WriteString(fmt.Sprintf("; cancelled after %d ms", since(e.Cancelled)))
 	}
 	for _, h := range e.Hooks {
-		text += fmt.Sprintf("; %s reported %s as %s after %d ms", h.Node, h.Job, h.Status, since(h.At))
+		text.WriteString(fmt.Sprintf("; %s reported %s as %s after %d ms", h.Node, h.Job, h.Status, since(h.At)))
 	}
 	for _, d := range disturbed {
-		text += fmt.Sprintf("; case %q at %s from %d to %d ms", d.What, d.Place, since(d.From), since(d.Until))
+		text.WriteString(fmt.Sprintf("; case %q at %s from %d to %d ms", d.What, d.Place, since(d.From), since(d.Until)))
 	}
-	return text
+	return text.String()
 }

@@ -32,8 +32,8 @@ func TestSharedLimitIsJudgedInEverySecond(t *testing.T) {
 
 func TestSharedLimitIsConfigured(t *testing.T) {
 	dir := t.TempDir()
-	m := &member{Node: harness.Node{Supervisor: &harness.Supervisor{Dir: dir}}}
-	w := &testbed{setup: setup{sharedRPS: 50}, members: []*member{m}}
+	m := &member{Supervisor: &harness.Supervisor{Dir: dir}}
+	w := &testbed{sharedRPS: 50, members: []*member{m}}
 	if err := w.shareLimit("target.test:8080"); err != nil {
 		t.Fatal(err)
 	}

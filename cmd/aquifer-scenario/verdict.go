@@ -203,11 +203,12 @@ func findCause(disturbed []disturbance, from, to time.Time, nodes ...endpoint) s
 
 // history describes a job's acknowledgement and attempts, with times in ms since it was sent.
 func history(e *entry) string {
-	text := fmt.Sprintf("accepted by %s as %s after %d ms", e.Owner, e.Job, e.Acked.Sub(e.Sent).Milliseconds())
+	var text strings.Builder
+	text.WriteString(fmt.Sprintf("accepted by %s as %s after %d ms", e.Owner, e.Job, e.Acked.Sub(e.Sent).Milliseconds()))
 	for _, c := range e.Calls {
-		text += fmt.Sprintf("; %s called for %s, attempt %s, after %d ms", c.Node, c.Job, c.Attempt, c.At.Sub(e.Sent).Milliseconds())
+		text.WriteString(fmt.Sprintf("; %s called for %s, attempt %s, after %d ms", c.Node, c.Job, c.Attempt, c.At.Sub(e.Sent).Milliseconds()))
 	}
-	return text
+	return text.String()
 }
 
 // sum adds the violations that are reported only as counts.

@@ -189,13 +189,13 @@ func TestConclude(t *testing.T) {
 		want     string // empty: passes
 	}{
 		{"good", calm, outcome{}, 0, nil, ""},
-		{"a failed call where none may be", calm, outcome{account: account{FailedCalls: 1}}, 0, nil, "1 client requests failed"},
-		{"a failed call where some may be", scenario{maxAckWait: time.Second}, outcome{account: account{FailedCalls: 1}}, 0, nil, ""},
-		{"too long", calm, outcome{account: account{Unavailable: 1001}}, 0, nil, "retry for 1001 ms"},
+		{"a failed call where none may be", calm, outcome{FailedCalls: 1}, 0, nil, "1 client requests failed"},
+		{"a failed call where some may be", scenario{maxAckWait: time.Second}, outcome{FailedCalls: 1}, 0, nil, ""},
+		{"too long", calm, outcome{Unavailable: 1001}, 0, nil, "retry for 1001 ms"},
 		{"noticed late", calm, outcome{Provider: "gossip"}, 6 * time.Second, nil, "seen for 6000 ms"},
 		{"noticed in time by heartbeats", calm, outcome{Provider: "valkey"}, 6 * time.Second, nil, ""},
-		{"on a machine that is too busy", calm, outcome{account: account{FailedCalls: 1, Late: 1001}}, 0, nil, "ran 1001 ms late"},
-		{"late and yet good", calm, outcome{account: account{Late: 1001}}, 0, nil, ""},
+		{"on a machine that is too busy", calm, outcome{FailedCalls: 1, Late: 1001}, 0, nil, "ran 1001 ms late"},
+		{"late and yet good", calm, outcome{Late: 1001}, 0, nil, ""},
 		{"not played", calm, outcome{}, 0, errScenariosFailed, errScenariosFailed.Error()},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"go/format"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/textproto"
@@ -300,9 +301,7 @@ func (r *reader) same(document, text string) bool {
 			learned[name] = names[i]
 		}
 	}
-	for name, here := range learned {
-		r.ids[name] = here
-	}
+	maps.Copy(r.ids, learned)
 	return true
 }
 

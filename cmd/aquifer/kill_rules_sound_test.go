@@ -14,7 +14,7 @@ import (
 // interrupted returns the history of a job whose first attempt and first delivery were each interrupted by a kill after the request
 // arrived. That is the most duplication that the rules allow.
 func interrupted() *history {
-	o := &testJob{id: "id", Submission: client.Submission{UserID: "u", IdempotentKey: "k", Body: []byte("b")}}
+	o := &testJob{id: "id", UserID: "u", IdempotentKey: "k", Body: []byte("b")}
 	return &history{
 		testJob: o, kills: 2,
 		job: client.Job{

@@ -10,7 +10,7 @@ import (
 
 func TestStatusShowsBackends(t *testing.T) {
 	quota := func(model string, remaining float64) client.BackendQuota {
-		return client.BackendQuota{Model: model, Quota: client.Quota{Name: "requests", Limit: 50, Remaining: remaining}}
+		return client.BackendQuota{Model: model, Name: "requests", Limit: 50, Remaining: remaining}
 	}
 	backends := []client.RouteBackend{
 		{

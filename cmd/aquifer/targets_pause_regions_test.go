@@ -24,7 +24,7 @@ func TestDrainDependsOnOtherRegions(t *testing.T) {
 	} {
 		list := client.TargetList{
 			Backends:     []client.BackendState{{Name: "gpu", State: "paused"}},
-			OtherRegions: []client.RegionBackend{{Region: "ams", BackendState: client.BackendState{Name: c.backend, State: c.state}}},
+			OtherRegions: []client.RegionBackend{{Region: "ams", Name: c.backend, State: c.state}},
 		}
 		if _, ends, err := drainProgress(list, list); ends != c.ends || (err != nil) != c.fails {
 			t.Errorf("%+v: got %v, %v", c, ends, err)
@@ -125,7 +125,7 @@ func TestPauseWithoutLocalWorkLooksAtThePeers(t *testing.T) {
 func TestOverrideShowsTheBacklogOfItsScope(t *testing.T) {
 	h := func(w http.ResponseWriter, r *http.Request) {
 		scope := r.FormValue("scope")
-		report := client.TargetReport{Coverage: client.Coverage{Scope: scope}}
+		report := client.TargetReport{Scope: scope}
 		report.Targets = []client.Target{{Target: "https://api.test", Host: "api.test", Backlog: 15}}
 		if r.Method == http.MethodGet && scope != client.ScopeNode {
 			report.Targets[0].Backlog = map[string]int{client.ScopeRegion: 80, client.ScopeFleet: 350}[scope]

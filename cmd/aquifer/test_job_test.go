@@ -22,10 +22,9 @@ type testJob struct {
 // newTestJob returns a job for the world's target. The paths /fast, /slow and /flaky select the behaviour of the target and the
 // receiver.
 func newTestJob(w *world, user, key, path, hook string) *testJob {
-	return &testJob{Submission: client.Submission{
+	return &testJob{
 		UserID: user, IdempotentKey: key, Method: http.MethodPost, URL: w.target.URL + path, WebhookURL: w.receiver.URL + hook,
-		Body: []byte("the body of " + user + " " + key),
-	}}
+		Body: []byte("the body of " + user + " " + key)}
 }
 
 // submit submits the job until a node acknowledges it. It retries while the node is down or temporarily rejects jobs.

@@ -201,8 +201,7 @@ func (w *watch) backoff(err error) time.Duration {
 	if w.failures == 0 && w.dec.retry > 0 {
 		d = w.dec.retry
 	}
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		d = max(d, e.Fault.RetryAfter)
 	}
 	return backoff.Jitter(d, rand.Float64()) // so that the clients of a restarted node do not reconnect all at once

@@ -16,7 +16,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // script is a fake node that serves each request with the next handler, and repeats the last one.
@@ -295,7 +294,7 @@ func TestEventData(t *testing.T) {
 	}
 	want := []any{
 		events.QueuedData{JobID: "j", Status: "queued"}, nil,
-		events.CompletedData{Shown: job.Shown{Body: "b"}, JobID: "j", ResponseStatus: 200},
+		events.CompletedData{Body: "b", JobID: "j", ResponseStatus: 200},
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)

@@ -3,6 +3,7 @@ package job_test
 import (
 	"encoding/base64"
 	"encoding/json"
+	"maps"
 	"net/http"
 	"reflect"
 	"strings"
@@ -160,9 +161,7 @@ func TestDecodeOrderOfChecks(t *testing.T) {
 	} {
 		_, err := job.Decode([]byte(valid(broken)), job.Hints{}, job.Rules{URLDomains: []string{"api.example"}})
 		wantInvalid(t, err, step.want)
-		for name, value := range step.mend {
-			broken[name] = value
-		}
+		maps.Copy(broken, step.mend)
 	}
 	if _, err := job.Decode([]byte(valid(broken)), job.Hints{}, job.Rules{URLDomains: []string{"api.example"}}); err != nil {
 		t.Error(err)

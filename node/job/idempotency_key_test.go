@@ -3,6 +3,7 @@ package job_test
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"maps"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -68,9 +69,7 @@ func TestPayloadHashCoversTheWholeRequest(t *testing.T) {
 	of := func(changes form) job.PayloadHash {
 		all := form{}
 		for _, f := range []form{base, changes} {
-			for name, value := range f {
-				all[name] = value
-			}
+			maps.Copy(all, f)
 		}
 		return decode(t, valid(all)).Payload()
 	}

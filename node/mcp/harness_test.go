@@ -3,6 +3,7 @@ package mcp_test
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -110,9 +111,7 @@ func encode(v any) string {
 func (a *agent) enqueue(key, url string, more args) string {
 	a.t.Helper()
 	arguments := args{"user_id": "ada", "idempotent_key": key, "method": "GET", "url": url}
-	for name, value := range more {
-		arguments[name] = value
-	}
+	maps.Copy(arguments, more)
 	r := a.call("aquifer_enqueue_job", arguments)
 	if r.IsError || r.JobID == "" {
 		a.t.Errorf("enqueue returned %+v", r)

@@ -114,7 +114,7 @@ func (s *server) readJob(ctx context.Context, request *sdk.ReadResourceRequest) 
 		return nil, err
 	}
 	return &sdk.ReadResourceResult{
-		Cacheable: sdk.Cacheable{CacheScope: "private"}, // a gateway may give a public resource to any user
-		Contents:  []*sdk.ResourceContents{{Text: string(text)}},
+		CacheScope: "private", // a gateway may give a public resource to any user
+		Contents:   []*sdk.ResourceContents{{Text: string(text)}},
 	}, nil
 }

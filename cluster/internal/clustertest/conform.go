@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"maps"
 	"testing"
 	"testing/synctest"
 
@@ -44,7 +45,7 @@ func Conform(t *testing.T, p Provider) {
 		"a single node settles":            single,
 	}
 	if !p.Fixed {
-		for name, f := range map[string]func(*harness){
+		maps.Copy(tests, map[string]func(*harness){
 			"a draining member is seen to drain":     draining,
 			"a member that leaves is gone":           leaving,
 			"a member that is killed is gone":        killed,
@@ -53,9 +54,7 @@ func Conform(t *testing.T, p Provider) {
 			"a member returns at once":               returnsAtOnce,
 			"a duplicate ID is reported":             duplicate,
 			"the whole cluster restarts and settles": restart,
-		} {
-			tests[name] = f
-		}
+		})
 	}
 	for name, f := range tests {
 		t.Run(name, func(t *testing.T) {

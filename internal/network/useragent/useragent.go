@@ -19,8 +19,8 @@ func Name(userAgent string) string {
 		return cmp.Or(firstWord(after), Browsers)
 	}
 	for _, suffix := range [...]string{"bot/", "Bot/", "pider/", "rawler/", "HeadlessChrome/"} {
-		if at := strings.Index(rest, suffix); at >= 0 {
-			return firstWord(rest[strings.LastIndexAny(rest[:at], " (;")+1:])
+		if before, _, ok := strings.Cut(rest, suffix); ok {
+			return firstWord(rest[strings.LastIndexAny(before, " (;")+1:])
 		}
 	}
 	return Browsers

@@ -78,7 +78,7 @@ func TestListPaths(t *testing.T) {
 }
 
 func TestProbesAreSmallRequestsForTheModel(t *testing.T) {
-	for _, url := range strings.Fields(`/v1/chat/completions /v1/completions /v1/messages?beta=true /v1/responses /v1/embeddings /v1/rerank
+	for url := range strings.FieldsSeq(`/v1/chat/completions /v1/completions /v1/messages?beta=true /v1/responses /v1/embeddings /v1/rerank
 		/api/chat /api/generate /v1beta/models/m:streamGenerateContent?alt=sse /openai/deployments/m/chat/completions`) {
 		bodies := ProbeBodies(url, "m")
 		if bodies == nil {

@@ -88,7 +88,7 @@ func goesBack(query url.Values) bool {
 // a batch's output file, to found, and returns the page as JSON.
 func (p *Page) Filter(query url.Values, keep func(Ref) bool, found func(Ref)) []byte {
 	entries, refs := []json.RawMessage{}, []Ref{}
-	scanner := NewScanner(Operation{Ref: Ref{Kind: p.kind}}, found)
+	scanner := NewScanner(Operation{Kind: p.kind}, found)
 	for i, ref := range p.Refs {
 		if keep(ref) {
 			entries, refs = append(entries, p.entries[i]), append(refs, ref)

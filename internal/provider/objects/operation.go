@@ -105,7 +105,7 @@ func OperationOf(method, url string) Operation {
 	path = strings.ReplaceAll(path[len(base):], "%3A", ":")
 	for kind, pattern := range otherCreations {
 		if method == http.MethodPost && pattern.MatchString(path) {
-			return Operation{Action: Create, Ref: Ref{Kind: kind}}
+			return Operation{Action: Create, Kind: kind}
 		}
 	}
 	if method == http.MethodPost && runsModel.MatchString(path) {

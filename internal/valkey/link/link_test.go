@@ -267,7 +267,7 @@ func TestRejectionsAreLoggedOnce(t *testing.T) {
 
 func logging(t *testing.T, log io.Writer, url string) *link.Link {
 	t.Helper()
-	l, err := link.New(link.Config{Target: link.Target{URL: url}, Timeout: long, Logger: slog.New(slog.NewTextHandler(log, nil))})
+	l, err := link.New(link.Config{URL: url, Timeout: long, Logger: slog.New(slog.NewTextHandler(log, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -117,7 +117,7 @@ func (h lookup) getJob(w http.ResponseWriter, r *http.Request) int {
 // unless one of them could keep the client waiting.
 func (h lookup) getJobElsewhere(w http.ResponseWriter, r *http.Request, id job.ID, err error) int {
 	membersFirst := h.Cluster != nil && h.Orphan != nil && asFault(err).Kind == fault.NotFound && h.Cluster.AllRespond()
-	got, status := &heldResponse{bufferedResponse: bufferedResponse{header: make(http.Header)}, client: w}, 0
+	got, status := &heldResponse{header: make(http.Header), client: w}, 0
 	if membersFirst {
 		status = h.Cluster.ToHolder(got, r, id)
 	}

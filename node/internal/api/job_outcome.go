@@ -1,6 +1,7 @@
 package api
 
 import (
+	"maps"
 	"net/http"
 	"strings"
 
@@ -34,9 +35,7 @@ func (o jobOutcome) relay(w http.ResponseWriter) int {
 	if o.status == statusClientClosed {
 		return o.status
 	}
-	for name, values := range o.header {
-		w.Header()[name] = values
-	}
+	maps.Copy(w.Header(), o.header)
 	w.WriteHeader(o.status)
 	_, _ = o.WriteTo(w) // a disconnected client cannot be sent an error
 	return o.status

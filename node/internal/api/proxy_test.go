@@ -61,7 +61,7 @@ func TestProxyRejections(t *testing.T) {
 				if c.err == nil {
 					t.Error("it was tried")
 				}
-				return proxy.Result{Receipt: intake.Receipt{Load: intake.Load{QueueBacklog: 2}}}, c.err
+				return proxy.Result{Load: intake.Load{QueueBacklog: 2}}, c.err
 			})
 			if resp.StatusCode != c.status || !strings.Contains(body, c.text) {
 				t.Errorf("got %d %s", resp.StatusCode, body)
@@ -103,7 +103,7 @@ func TestDirectOnlyIsInternal(t *testing.T) {
 // A duplicate gets the result or an event stream. If the job is on another node, it gets only the receipt.
 func TestProxyDuplicates(t *testing.T) {
 	known := func(context.Context, intake.Submission) (proxy.Result, error) {
-		return proxy.Result{Receipt: intake.Receipt{ID: idOf(1), Status: job.Completed, Duplicate: true, ResultKey: "where"}}, nil
+		return proxy.Result{ID: idOf(1), Status: job.Completed, Duplicate: true, ResultKey: "where"}, nil
 	}
 	f := newFake()
 	resp, body := call(t, f, valid, known)
@@ -127,8 +127,8 @@ func TestProxyFallbackStreamsEvents(t *testing.T) {
 	live := f.hub.Subscribe(idOf(1))
 	resp, body := call(t, f, valid, func(context.Context, intake.Submission) (proxy.Result, error) {
 		return proxy.Result{
-			Receipt: intake.Receipt{ID: idOf(1), Load: intake.Load{ActiveQueues: 2, UpstreamBacklog: 9, QueueBacklog: 4, Pressure: 0.25}},
-			Reason:  proxy.Overloaded, UpstreamStatus: 429, Live: live,
+			ID: idOf(1), Load: intake.Load{ActiveQueues: 2, UpstreamBacklog: 9, QueueBacklog: 4, Pressure: 0.25},
+			Reason: proxy.Overloaded, UpstreamStatus: 429, Live: live,
 		}, nil
 	})
 	if resp.StatusCode != 200 || resp.Header.Get("Content-Type") != "text/event-stream" || resp.Header.Get("X-Aquifer-Admission-Pressure") != "0.250" {
@@ -143,7 +143,7 @@ func TestProxyFallbackStreamsEvents(t *testing.T) {
 	}
 	f.err, live = errors.New("disk on fire"), f.hub.Subscribe(idOf(1))
 	resp, _ = call(t, f, valid, func(context.Context, intake.Submission) (proxy.Result, error) {
-		return proxy.Result{Receipt: intake.Receipt{ID: idOf(1)}, Live: live}, nil
+		return proxy.Result{ID: idOf(1), Live: live}, nil
 	})
 	if resp.StatusCode != 500 || !isClosed(live) {
 		t.Errorf("got %d", resp.StatusCode)

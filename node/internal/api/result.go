@@ -78,7 +78,7 @@ func (h *handler) resultAtHolder(w http.ResponseWriter, r *http.Request, id job.
 	}
 	r = r.Clone(r.Context())
 	r.URL.RawQuery += "&" + holderOnly
-	got := &heldResponse{bufferedResponse: bufferedResponse{header: make(http.Header)}, client: w}
+	got := &heldResponse{header: make(http.Header), client: w}
 	status := h.Cluster.ToHolder(got, r, id)
 	switch {
 	case got.out != nil:

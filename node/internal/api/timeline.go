@@ -125,7 +125,7 @@ func (r *recordedResponse) WriteHeader(status int) { r.status = status }
 // reportOn gets one of this node's own reports for a user. A feature that is off has an empty report.
 func (h *handler) reportOn(r *http.Request, user, path string, params url.Values) (report userReport) {
 	params.Set("user_id", user)
-	get, got := withPath(r, path), &recordedResponse{bufferedResponse: bufferedResponse{header: make(http.Header)}}
+	get, got := withPath(r, path), &recordedResponse{header: make(http.Header)}
 	get.URL.RawQuery = params.Encode()
 	get.Header = make(http.Header)
 	h.Self.ServeHTTP(got, get)

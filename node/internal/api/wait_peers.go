@@ -105,7 +105,7 @@ func (round *waitRound) askEach(
 	for _, peer := range peers {
 		if its := share(peer); len(its) > 0 {
 			asked++
-			q := peerWait{waitRequest: waitRequest{JobIDs: idStrings(its)}, User: round.user, Scope: scope}
+			q := peerWait{JobIDs: idStrings(its), User: round.user, Scope: scope}
 			q.MaxBytes = max(round.maxBytes*len(its)/len(round.ids), 1)
 			round.running.Go(func() { round.waitAt(post, peer, q, claims) })
 		}

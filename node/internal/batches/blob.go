@@ -105,7 +105,7 @@ type blobWriter struct {
 }
 
 func (s *Service) newBlobWriter(until time.Time) *blobWriter {
-	return &blobWriter{blob: blob{Name: rand.Text()}, records: &s.Records, until: until}
+	return &blobWriter{Name: rand.Text(), records: &s.Records, until: until}
 }
 
 // readPart adds the next part of content to the pending ones. It reports whether another may follow.

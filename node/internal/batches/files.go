@@ -40,10 +40,9 @@ func (s *Service) Upload(ctx context.Context, owner Owner, content io.Reader, de
 		return batchwire.File{}, s.storeFault(err)
 	}
 	u, err := describe()
-	o := object{header: header{
+	o := object{
 		ID: id, Owner: owner, CreatedAt: now.UnixMilli(), Content: b, ContentUntil: until.UnixMilli(),
-		Keep: cmp.Or(u.Keep, Retention), Filename: u.Name,
-	}}
+		Keep: cmp.Or(u.Keep, Retention), Filename: u.Name}
 	if err == nil {
 		err = s.Records.put(ctx, finished(o.header.record(), until))
 	}

@@ -24,7 +24,7 @@ func TestInvalidInputFailsItsBatchAndNamesTheRow(t *testing.T) {
 		"a large body":                      {inputLine("a", maxBody), "failed, 0 lines, request_too_large at 1"},
 		"a line beyond the buffer":          {first + inputLine("b", 2*lineOverhead), "failed, 0 lines, request_too_large at 2"},
 	} {
-		o := object{header: header{Endpoint: chatPath}}
+		o := object{Endpoint: chatPath}
 		err := o.checkInput(strings.NewReader(c.input), bodyLimitOf(maxBody, 0))
 		got := fmt.Sprintf("%s, %d lines", o.status(), o.Lines)
 		for _, e := range o.Invalid {

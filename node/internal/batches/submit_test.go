@@ -48,7 +48,7 @@ func driverOn(n *fakeNode) *driver {
 		Records: Records{Importer: n, Delayer: struct{ store.Delayer }{}, Deleter: struct{ store.Deleter }{}},
 	})
 	d := newDriver(s, randomID(batchPrefix))
-	d.object = &object{header: header{ID: d.id, Endpoint: chatPath, Lines: 1, Deadline: time.Now().Add(time.Hour).UnixMilli()}}
+	d.object = &object{ID: d.id, Endpoint: chatPath, Lines: 1, Deadline: time.Now().Add(time.Hour).UnixMilli()}
 	d.Open.extend(0, 1)
 	return d
 }

@@ -25,7 +25,7 @@ func TestStatusAndFilesOfABatchOfTwoLines(t *testing.T) {
 		"a line is left": {job.Failed, progress{Completed: 1}, shown{batchwire.Expired, true, false}},
 		"cancelled late": {job.Completed, progress{Failed: 2, Overdue: true, CancellingAt: 1}, shown{batchwire.Cancelled, false, true}},
 	} {
-		o := object{header: header{ID: randomID(batchPrefix), Lines: 2}, progress: c.progress}
+		o := object{ID: randomID(batchPrefix), Lines: 2, progress: c.progress}
 		o.record.State.Status = c.record
 		b := o.batch()
 		if got := (shown{b.Status, b.OutputFileID != nil, b.ErrorFileID != nil}); got != c.want {

@@ -70,7 +70,7 @@ func (qs *memberQuotas) use(call *placement.Call, now time.Time) *memberQuota {
 			})
 			qs.pruneAt = max(minPruneQuotas, 2*len(qs.byKey))
 		}
-		q = &memberQuota{Account: quota.Account{Model: call.Model}, firstAt: now}
+		q = &memberQuota{Model: call.Model, firstAt: now}
 		qs.byKey[call.LimitKey] = q
 	}
 	q.usedAt = now

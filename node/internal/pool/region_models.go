@@ -22,8 +22,8 @@ func (r *Registry) regionCheck(m *member, q *job.Request) *check {
 		return nil
 	}
 	call := &hop.Call{
-		Envelope: hop.Envelope{User: q.UserID, Priority: q.Priority, Spilled: true, MaxWait: spillPatience},
-		Route:    q.PoolID, To: m.region.nodes[at].Node,
+		User: q.UserID, Priority: q.Priority, Spilled: true, MaxWait: spillPatience,
+		Route: q.PoolID, To: m.region.nodes[at].Node,
 	}
 	c := newCheck(q.PoolID, m, newSampleCall(q.URL, q.Headers))
 	c.hop = func(ctx context.Context, request egress.Request) (*http.Response, error) {

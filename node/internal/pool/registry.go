@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 
@@ -260,8 +261,8 @@ func (r *Registry) sweep() {
 	r.wakeChecks()
 	for _, id := range r.ids() {
 		r.update(id, func(p *pool, now time.Time) {
-			for i := len(p.members) - 1; i >= 0; i-- {
-				if m := p.members[i]; m.silent(now) {
+			for _, m := range slices.Backward(p.members) {
+				if m.silent(now) {
 					r.evict(id, p, m.id, evictedSilent)
 				}
 			}

@@ -156,7 +156,7 @@ func (w *world) pick(n int, phases ...phase) *work {
 
 func (w *world) reserve(n int) {
 	w.ids++
-	x := &work{Entry: job.Entry{Lane: w.lanes[n%len(w.lanes)], ID: id(w.ids)}}
+	x := &work{Lane: w.lanes[n%len(w.lanes)], ID: id(w.ids)}
 	x.place = w.queue.Reserve(x.Lane, x.ID)
 	w.works = append(w.works, x)
 }
@@ -171,7 +171,7 @@ func (w *world) expect(n int) {
 // again adds a finished job's ID to the queue again.
 func (w *world) again(n int) {
 	if x := w.pick(n, atEnd, atRest); x != nil && w.alive(x.ID) == 0 {
-		y := &work{Entry: job.Entry{Lane: x.Lane, ID: x.ID}}
+		y := &work{Lane: x.Lane, ID: x.ID}
 		y.place = w.queue.Reserve(y.Lane, y.ID)
 		w.works = append(w.works, y)
 	}

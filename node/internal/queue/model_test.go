@@ -121,7 +121,7 @@ func (w *world) restore(n int) {
 		w.works = append(w.works, x)
 		w.queue.Restore(x.Entry)
 		w.ids++
-		w.works = append(w.works, &work{Entry: job.Entry{Lane: l, ID: id(w.ids)}, phase: atDue})
+		w.works = append(w.works, &work{Lane: l, ID: id(w.ids), phase: atDue})
 		w.queue.RestoreWaiting(l, id(w.ids))
 	}
 }

@@ -7,14 +7,13 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/network/egress"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 func TestAbortedAttemptNamesItsCause(t *testing.T) {
 	aborted := &egress.Error{Cause: egress.Canceled, Err: context.Canceled}
-	a := worker.Answer{Tried: true, Outcome: dispatch.Outcome{Class: job.Internal, Err: aborted, MaybeExecuted: true}}
+	a := worker.Answer{Tried: true, Class: job.Internal, Err: aborted, MaybeExecuted: true}
 	want := TargetError{Detail: "the node shut down before the backend responded", Class: job.CrashedWorker, MaybeExecuted: true}
 	if got, ok := errors.AsType[*TargetError](failureOf(a)); !ok || *got != want {
 		t.Errorf("after a shutdown: got %#v, want %#v", got, want)

@@ -14,7 +14,7 @@ import (
 func TestRetryAfterOfARejectionCountsFromNow(t *testing.T) {
 	now := time.Now()
 	header := http.Header{"Retry-After": {"10"}, "Retry-After-Ms": {"9500"}}
-	r := rejectionOf(worker.Answer{Outcome: dispatch.Outcome{Status: 429, Header: header}, RetryAt: now}, now)
+	r := rejectionOf(worker.Answer{Status: 429, Header: header, RetryAt: now}, now)
 	for age, want := range map[time.Duration]string{0: "10 9500", 4 * time.Second: "6 5500", time.Minute: "1 1000"} {
 		h := r.response(now.Add(age)).Header
 		if got := h.Get("Retry-After") + " " + h.Get("Retry-After-Ms"); got != want {

@@ -58,7 +58,7 @@ func (s *Service) start(ctx context.Context, route *routing.Route, client Client
 	if client.Retry && w.resumable() {
 		resp, ok := w.takeOver(ctx)
 		if ok {
-			return Result{Receipt: intake.Receipt{ID: w.id}, Response: resp, waiter: w}, nil
+			return Result{ID: w.id, Response: resp, waiter: w}, nil
 		}
 		w = s.newWaiter(route, client, sub.Request) // the first may have joined and left the orphan's job
 	}

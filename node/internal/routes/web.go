@@ -176,7 +176,7 @@ func (r *webRequest) deliver(resp *relay.Response, err error) (Result, error) {
 		defer resp.Close()
 	}
 	r.client.Transfer.Interim.Stop()
-	res := Result{Receipt: intake.Receipt{ID: r.id}, Response: resp, waiter: r.waiter}
+	res := Result{ID: r.id, Response: resp, waiter: r.waiter}
 	if r.ctx.Err() != nil {
 		res.Response, err = nil, r.ctx.Err()
 	}

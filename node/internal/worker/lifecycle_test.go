@@ -102,7 +102,7 @@ func TestRetriesRunOut(t *testing.T) {
 			t.Errorf("%d calls, %+v", n, s.State)
 		}
 		want := events.FailedData{
-			Attempts: 3, JobID: id.String(), Reason: "upstream returned 503", ResponseStatus: 503, Shown: job.Shown{Body: "says 503"},
+			Attempts: 3, JobID: id.String(), Reason: "upstream returned 503", ResponseStatus: 503, Body: "says 503",
 			ResponseHeaders: "Content-Type: text/plain\n",
 		}
 		if got := l.last(); got != want {

@@ -243,7 +243,7 @@ func (s *Store) deleteOffered(ctx context.Context, peer string, work []store.Han
 		var buf [64]byte
 		j, id := h.Job, h.Job.ID
 		// A redriven job has no key, and an imported job may have none.
-		r := removal{expiryEntry: expiryEntry{id: id}, hash: j.Request.Key().Hash()}
+		r := removal{id: id, hash: j.Request.Key().Hash()}
 		if err := readHolder(s.get, &r); err != nil && !errors.Is(err, store.ErrCorrupt) {
 			return err
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestOpenAttemptKeepsItsReleasedKeys(t *testing.T) {
-	a := attempt{attemptStart: attemptStart{Number: 1, StartedAt: 2, Direct: true, Unqueued: true}, Run: 3}
+	a := attempt{Number: 1, StartedAt: 2, Direct: true, Unqueued: true, Run: 3}
 	data, err := cbor.Marshal(a)
 	if err != nil {
 		t.Fatal(err)

@@ -184,8 +184,7 @@ func (db *database) usedBytes() (int64, error) {
 
 // resultCode returns SQLite's primary result code in err, or 0 if err is not from SQLite.
 func resultCode(err error) int {
-	var e *sqlite.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*sqlite.Error](err); ok {
 		return e.Code() & 0xff
 	}
 	return 0

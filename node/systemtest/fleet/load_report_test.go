@@ -78,7 +78,7 @@ func TestPingsReportLoadAndPlacement(t *testing.T) {
 		time.Sleep(registry.DefaultInterval)
 		got := c.lastReport()
 		want := registry.Report{
-			Load:   registry.Load{Fullness: 10, HTTPUsers: 1, HTTPCapacity: max(got.HTTPCapacity, 1), WSCapacity: got.WSCapacity},
+			Fullness: 10, HTTPUsers: 1, HTTPCapacity: max(got.HTTPCapacity, 1), WSCapacity: got.WSCapacity,
 			NodeID: "one", Region: "ord", Version: version.String(),
 			ReservedFor: "ada", Role: "http", Pools: []string{"eu", "gpu"},
 		}

@@ -163,8 +163,7 @@ func submitUntilAccepted(s *fixture.Stage, sub client.Submission) (id string, at
 		if err == nil {
 			return got.JobID, time.Now()
 		}
-		var refused *client.Error
-		if errors.As(err, &refused) {
+		if _, ok := errors.AsType[*client.Error](err); ok {
 			s.T.Fatalf("submit: %v", err)
 		}
 	}

@@ -80,7 +80,7 @@ type Session struct {
 // New returns a session that watches its transcript, so that it misses no append after a following Store.Open.
 // The caller must call either Start or Discard.
 func New(shared *Shared, id string, target Target) *Session {
-	s := &Session{env: env{Shared: shared, id: id, writer: rand.Text(), raw: target.Raw, site: target.Site}}
+	s := &Session{Shared: shared, id: id, writer: rand.Text(), raw: target.Raw, site: target.Site}
 	if h := shared.holderOf(id); h != nil {
 		s.followsOnly = s.raw && h.Draining()
 	}

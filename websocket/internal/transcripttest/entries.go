@@ -19,7 +19,7 @@ func newTranscript(s *session) {
 	if state.Epoch == 0 {
 		s.Fatal("the epoch is 0")
 	}
-	s.equal("state", state, transcript.State{Bounds: transcript.Bounds{Epoch: state.Epoch, Oldest: 1}})
+	s.equal("state", state, transcript.State{Epoch: state.Epoch, Oldest: 1})
 	s.equal("second Open", s.open(), state)
 	s.equal("bounds after an append", s.append(ack("a")).Bounds, transcript.Bounds{Epoch: state.Epoch, Oldest: 1, Newest: 1})
 }
@@ -90,7 +90,7 @@ func lostTail(s *session) {
 	if r.Epoch <= old.Epoch {
 		s.Fatalf("the epoch went from %d to %d", old.Epoch, r.Epoch)
 	}
-	s.equal("state", s.open(), transcript.State{Bounds: transcript.Bounds{Epoch: r.Epoch, Oldest: 1, Newest: 1}, Queued: 1})
+	s.equal("state", s.open(), transcript.State{Epoch: r.Epoch, Oldest: 1, Newest: 1, Queued: 1})
 	s.equal("entries", len(s.read(r.At(0), 10).Entries), 1)
 	future := protocol.Cursor{Epoch: r.Epoch + 1e9, Seq: 1}
 	s.equal("epoch after a writer has seen a later one", s.apply(transcript.Batch{Seen: future}).Epoch, future.Epoch+1)
@@ -172,6 +172,6 @@ func expiry(s *session) {
 	if state.Epoch <= old.Epoch {
 		s.Fatalf("the epoch went from %d to %d", old.Epoch, state.Epoch)
 	}
-	s.equal("state", state, transcript.State{Bounds: transcript.Bounds{Epoch: state.Epoch, Oldest: 1}})
+	s.equal("state", state, transcript.State{Epoch: state.Epoch, Oldest: 1})
 	s.equal("the old ID", s.append(command("a")).Outcomes, []transcript.Outcome{{Seq: 1}})
 }

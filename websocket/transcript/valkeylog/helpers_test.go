@@ -13,7 +13,7 @@ import (
 
 // startWith is start for a store with encryption keys.
 func startWith(t *testing.T, url string, r transcript.Retention, keys ...string) *Store {
-	l, err := link.New(link.Config{Target: link.Target{URL: url}, Timeout: time.Minute, Logger: slog.New(slog.DiscardHandler)})
+	l, err := link.New(link.Config{URL: url, Timeout: time.Minute, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ var lasting = transcript.Retention{MaxEntries: 1000, TTL: time.Hour}
 const streamOfS = "aqueduct:ws:043a718774c572bd8a25adbeb1bfcd5c0256ae11cecf9f9c3f925d0e52beaf89"
 
 func start(t *testing.T, url string, r transcript.Retention, attempt time.Duration) *Store {
-	l, err := link.New(link.Config{Target: link.Target{URL: url}, Timeout: attempt, Logger: slog.New(slog.DiscardHandler)})
+	l, err := link.New(link.Config{URL: url, Timeout: attempt, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

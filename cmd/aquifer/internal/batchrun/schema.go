@@ -118,7 +118,8 @@ func (s *Schema) tighten(members []member) []member {
 // forAnthropic moves the keywords that Anthropic does not support into the description, as transform_schema in Anthropic's SDK does.
 // The answer is still checked against them.
 func forAnthropic(members []member) (kept []member) {
-	description := cell(valueOf(members, "description")).text()
+	var description strings.Builder
+	description.WriteString(cell(valueOf(members, "description")).text())
 	for _, m := range members {
 		switch {
 		case m.name == "description":
@@ -128,14 +129,14 @@ func forAnthropic(members []member) (kept []member) {
 			kept = append(kept, m)
 		case m.name != "additionalProperties":
 			_ = m.value.Compact() // so that the file's layout is not part of the request
-			description += fmt.Sprintf("\n{%s: %s}", m.name, m.value)
+			description.WriteString(fmt.Sprintf("\n{%s: %s}", m.name, m.value))
 		}
 	}
 	if strings.Contains(string(valueOf(members, "type")), `"object"`) {
 		kept = append(kept, member{"additionalProperties", []byte("false")})
 	}
-	if description != "" {
-		kept = append(kept, member{"description", []byte(textCell(strings.TrimSpace(description)))})
+	if description.String() != "" {
+		kept = append(kept, member{"description", []byte(textCell(strings.TrimSpace(description.String())))})
 	}
 	return kept
 }

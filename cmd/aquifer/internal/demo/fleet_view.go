@@ -49,15 +49,16 @@ func (f *fleet) row(r *region) string {
 	if r.failed.Load() {
 		backend = "FAILED"
 	}
-	row := fmt.Sprintf("  [%c] %s  [%c] %-6s", f.regionKey(r), r.name, r.name[0], backend)
+	var row strings.Builder
+	row.WriteString(fmt.Sprintf("  [%c] %s  [%c] %-6s", f.regionKey(r), r.name, r.name[0], backend))
 	for _, p := range r.nodes {
 		state := [...]string{killed: "KILLED", starting: "starts", running: "up"}[p.state.Load()]
-		row += fmt.Sprintf("  [%d] %s %-6s", 1+slices.Index(f.nodes, p), p.spec.ID, state)
+		row.WriteString(fmt.Sprintf("  [%d] %s %-6s", 1+slices.Index(f.nodes, p), p.spec.ID, state))
 	}
 	for _, other := range f.regions {
-		row += fmt.Sprintf("%7d", r.servedIn[other.name].Load())
+		row.WriteString(fmt.Sprintf("%7d", r.servedIn[other.name].Load()))
 	}
-	return row
+	return row.String()
 }
 
 func (v fleetView) open() (open int) {
@@ -96,11 +97,12 @@ func (v fleetView) table(openLabel string) []string {
 }
 
 func (v fleetView) line() string {
-	line := fmt.Sprintf("%3.0fs", v.elapsed.Seconds())
+	var line strings.Builder
+	line.WriteString(fmt.Sprintf("%3.0fs", v.elapsed.Seconds()))
 	for _, k := range v.kinds {
-		line += fmt.Sprintf("  %s %d/%d", k.name, k.done, k.sent)
+		line.WriteString(fmt.Sprintf("  %s %d/%d", k.name, k.done, k.sent))
 	}
-	return strings.TrimRight(fmt.Sprintf("%s  crossed %d  %s", line, v.crossed, cmp.Or(v.event, v.fault)), " ")
+	return strings.TrimRight(fmt.Sprintf("%s  crossed %d  %s", line.String(), v.crossed, cmp.Or(v.event, v.fault)), " ")
 }
 
 // report returns the closing text. Work that is still open is lost only if the fleet has had time to settle.

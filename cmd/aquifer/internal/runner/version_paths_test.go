@@ -7,7 +7,7 @@ import (
 
 func TestARouteServesItsPathsWithAndWithoutTheVersion(t *testing.T) {
 	p, _ := planFor(t, Options{}, inProject(t, ".env", "GROQ_BASE_URL=https://api.groq.com/openai/v1\nCEREBRAS_BASE_URL=https://api.cerebras.ai/v1"))
-	s := &session{hello: hello{VersionPaths: p.versionPaths}}
+	s := &session{VersionPaths: p.versionPaths}
 	for path, want := range map[string]string{
 		"/via/groq/chat/completions":           "/via/groq/openai/v1/chat/completions",
 		"/via/groq/openai/v1/chat/completions": "/via/groq/openai/v1/chat/completions",

@@ -117,7 +117,7 @@ func (s *Service) checkCluster(ctx context.Context) []checkedNode {
 		}
 		err := s.send(ctx, http.MethodGet, m.ID, m.Address+nodePath+"?"+checksQuery, &node)
 		if err != nil && m.State == cluster.Active {
-			return checkedNode{Node: Node{ID: m.ID, State: down, Error: err.Error()}, Rejected: isRejection(err)}
+			return checkedNode{ID: m.ID, State: down, Error: err.Error(), Rejected: isRejection(err)}
 		}
 		return node
 	})
@@ -195,7 +195,7 @@ func knownNodes(nodes []diagnosis.Node, absent map[string]diagnosis.Absent) (ent
 }
 
 func (n checkedNode) asAbsent(region string) diagnosis.Absent {
-	a := diagnosis.Absent{Entry: census.Entry{ID: n.ID, Region: region}, Listed: true}
+	a := diagnosis.Absent{ID: n.ID, Region: region, Listed: true}
 	if n.Rejected {
 		a.Rejection = n.Error
 	}

@@ -22,7 +22,7 @@ type scripted struct {
 }
 
 func (*scripted) Stat(context.Context, transcript.Key) (transcript.Summary, error) {
-	return transcript.Summary{Bounds: transcript.Bounds{Epoch: 9, Oldest: 3, Newest: 7}}, nil
+	return transcript.Summary{Epoch: 9, Oldest: 3, Newest: 7}, nil
 }
 
 func (s *scripted) ReadKey(context.Context, transcript.Key, protocol.Cursor, int) (page transcript.Page, err error) {

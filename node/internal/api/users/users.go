@@ -102,7 +102,7 @@ func (s *Service) serveReport(w http.ResponseWriter, r *http.Request) {
 	found := s.collect(r.Context(), scope)
 	all := append(found.All, configured(table, filter.User)...)
 	for _, t := range totals {
-		all = append(all, userlimit.Activity{Key: userlimit.Key{Route: t.Route, User: t.User}})
+		all = append(all, userlimit.Activity{Route: t.Route, User: t.User})
 	}
 	report := Report{Users: []User{}, MissingNodes: found.Missing}
 	for _, a := range merge(all, filter) {
@@ -126,7 +126,7 @@ func configured(table routing.Table, requested string) (all []userlimit.Activity
 				user = requested
 			}
 			if user != "" {
-				all = append(all, userlimit.Activity{Key: userlimit.Key{Route: name, User: user}})
+				all = append(all, userlimit.Activity{Route: name, User: user})
 			}
 		}
 	}

@@ -94,7 +94,7 @@ func (l *Ledger) update(id, user string, change func(*entry)) {
 	}
 	e := l.entries[id]
 	if e == nil {
-		e = &entry{Object: Object{ID: id, User: user}}
+		e = &entry{ID: id, User: user}
 		l.entries[id] = e
 	}
 	l.count(e, -1)

@@ -24,7 +24,7 @@ func (o *oneJob) Get(context.Context, job.ID) (job.Snapshot, error) {
 func (o *oneJob) Offers(context.Context) iter.Seq2[store.Offered, error] {
 	return func(yield func(store.Offered, error) bool) {
 		if o.offered {
-			yield(store.Offered{Handed: store.Handed{Job: &job.Job{}}}, nil)
+			yield(store.Offered{Job: &job.Job{}}, nil)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -33,12 +34,10 @@ func (w olderPeer) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := dec.NewDecoder(text).Decode(&batch); err != nil {
 		return nil, err
 	}
-	for _, h := range batch.Work {
-		if w.hasField(h) {
-			got := httptest.NewRecorder()
-			http.Error(got, `{"error":"the batch cannot be read: cbor: found unknown field at map element index 7"}`, http.StatusBadRequest)
-			return got.Result(), nil
-		}
+	if slices.ContainsFunc(batch.Work, w.hasField) {
+		got := httptest.NewRecorder()
+		http.Error(got, `{"error":"the batch cannot be read: cbor: found unknown field at map element index 7"}`, http.StatusBadRequest)
+		return got.Result(), nil
 	}
 	return w.world.RoundTrip(r)
 }

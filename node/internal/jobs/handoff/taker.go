@@ -81,8 +81,7 @@ func (t *Taker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, t.MaxBytes))
-	var large *http.MaxBytesError
-	if errors.As(err, &large) {
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		httpjson.Error(w, http.StatusRequestEntityTooLarge, fmt.Sprintf("a batch must have at most %d bytes", t.MaxBytes))
 		return
 	}

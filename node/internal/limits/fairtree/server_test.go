@@ -68,7 +68,7 @@ func newServer(slots int) *server {
 }
 
 func (s *server) stranger(user uint64, kind *kinds.Kind) *client {
-	c := &client{call: call{User: userID(user), Kind: kind, Weight: 1, Rank: fairtree.NormalRank}}
+	c := &client{User: userID(user), Kind: kind, Weight: 1, Rank: fairtree.NormalRank}
 	s.clients = append(s.clients, c)
 	return c
 }

@@ -21,7 +21,7 @@ func TestRejectionsPauseOtherSubjectsOnlyOnceTheySpread(t *testing.T) {
 		var s State
 		now := time.Unix(1, 0)
 		for _, subject := range tt.rejected {
-			ticket := &Ticket{Demand: Demand{ClientWaits: true, Subject: subject}}
+			ticket := &Ticket{ClientWaits: true, Subject: subject}
 			s.Take(ticket, Ramp{}, now)
 			s.Throttled(ticket, 429, ratelimit.Wait{Wait: time.Minute, OK: true}, Ramp{}, now)
 			s.End(ticket)

@@ -69,7 +69,7 @@ func TestRegionHoldsItsJobsExactlyIfOthersCanTakeThem(t *testing.T) {
 
 func TestOnlyWorkThatMeansTheSameElsewhereMoves(t *testing.T) {
 	names := map[string]string{"api.test": "203.0.113.1", "db.internal": "fdaa::2", "gpu.tailnet": "100.64.0.9", "me.test": "127.0.0.1"}
-	s := &Service{Config: Config{
+	s := &Service{
 		Region: "iad", Lacks: func(route, _ string) string { return strings.TrimPrefix(route, "known") },
 		LookupIP: func(_ context.Context, host string) ([]netip.Addr, error) {
 			ip, err := netip.ParseAddr(names[host])
@@ -77,8 +77,7 @@ func TestOnlyWorkThatMeansTheSameElsewhereMoves(t *testing.T) {
 				return nil, err
 			}
 			return []netip.Addr{netip.MustParseAddr("203.0.113.2"), ip}, nil
-		},
-	}}
+		}}
 	for _, c := range []struct {
 		job   job.Request
 		needs scope

@@ -89,7 +89,7 @@ func (r *Replicator) holder(ctx context.Context, id job.ID) (store.Holder, error
 
 // Confirm returns a fault unless a job has a copy.
 func (r *Replicator) Confirm(_ context.Context, id job.ID) error {
-	c := &newCopy{write: write{op: opCheck, id: id}}
+	c := &newCopy{op: opCheck, id: id}
 	if r.state().reachable() {
 		r.inserter.enqueue(c) // concurrent callers share a round trip
 	}

@@ -34,7 +34,7 @@ type window []Sample
 
 func (w *window) add(s Sample) {
 	own, oldest := 0, 0
-	for i := len(*w) - 1; i >= 0; i-- {
+	for i := range slices.Backward(*w) {
 		if (*w)[i].User == s.User {
 			own, oldest = own+1, i
 		}

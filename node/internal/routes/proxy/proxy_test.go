@@ -190,12 +190,12 @@ func TestAttemptOutcomeDecidesTheResult(t *testing.T) {
 		status int
 	}{
 		"overloaded":         {worker.Answer{Outcome: outcome(503, nil, ""), Tried: true, Recorded: true}, proxy.Overloaded, 503},
-		"unreachable":        {worker.Answer{Outcome: dispatch.Outcome{Class: job.Timeout}, Tried: true, Recorded: true}, proxy.Unreachable, 0},
-		"cut off":            {worker.Answer{Outcome: dispatch.Outcome{Class: job.ResponseTruncated, Status: 200}, Tried: true, Recorded: true}, proxy.Unreachable, 0},
+		"unreachable":        {worker.Answer{Class: job.Timeout, Tried: true, Recorded: true}, proxy.Unreachable, 0},
+		"cut off":            {worker.Answer{Class: job.ResponseTruncated, Status: 200, Tried: true, Recorded: true}, proxy.Unreachable, 0},
 		"not begun":          {worker.Answer{}, proxy.Degraded, 0},
 		"unrecorded":         {worker.Answer{Outcome: outcome(404, nil, "x"), Tried: true}, proxy.Degraded, 0},
-		"failed, unrecorded": {worker.Answer{Outcome: dispatch.Outcome{Class: job.Timeout}, Tried: true}, proxy.Degraded, 0},
-		"too large":          {worker.Answer{Outcome: dispatch.Outcome{Status: 200, Truncated: true}, Tried: true, Recorded: true, Completed: true}, "", 0},
+		"failed, unrecorded": {worker.Answer{Class: job.Timeout, Tried: true}, proxy.Degraded, 0},
+		"too large":          {worker.Answer{Status: 200, Truncated: true, Tried: true, Recorded: true, Completed: true}, "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, r *rig) {
@@ -306,7 +306,7 @@ func TestAttemptsAndFallbacksAreCounted(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		for _, a := range []worker.Answer{
 			{Tried: true, Recorded: true, Completed: true, Outcome: outcome(200, nil, "")}, {Tried: true, Recorded: true, Outcome: outcome(429, nil, "")},
-			{Tried: true, Recorded: true, Outcome: dispatch.Outcome{Class: job.DNS}}, {},
+			{Tried: true, Recorded: true, Class: job.DNS}, {},
 		} {
 			r.answer = a
 			if got, err := r.try(); err != nil {

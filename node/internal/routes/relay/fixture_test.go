@@ -11,7 +11,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/worker"
@@ -160,15 +159,15 @@ func (f *fixture) expectMetric(name, label string, want float64) {
 }
 
 func completed(body []byte) worker.Answer {
-	return worker.Answer{Outcome: dispatch.Outcome{Status: http.StatusOK, Body: body}, Tried: true, Attempt: 1, Recorded: true, Completed: true}
+	return worker.Answer{Status: http.StatusOK, Body: body, Tried: true, Attempt: 1, Recorded: true, Completed: true}
 }
 
 func retried() worker.Answer {
-	return worker.Answer{Outcome: dispatch.Outcome{Status: http.StatusTooManyRequests}, Tried: true, Attempt: 1, Recorded: true, RetryAt: time.Now()}
+	return worker.Answer{Status: http.StatusTooManyRequests, Tried: true, Attempt: 1, Recorded: true, RetryAt: time.Now()}
 }
 
 func brokenOff() worker.Answer {
-	return worker.Answer{Outcome: dispatch.Outcome{Class: job.Timeout}, Tried: true, Attempt: 1, Recorded: true}
+	return worker.Answer{Class: job.Timeout, Tried: true, Attempt: 1, Recorded: true}
 }
 
 // pattern returns n bytes whose period is no divisor of a window, so that a misplaced block shows.

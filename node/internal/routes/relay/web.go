@@ -23,7 +23,7 @@ type WebAttempt struct {
 
 // NewWebAttempt returns the attempt of a web request that is about to be sent. The caller must call End.
 func (c *Clients) NewWebAttempt(client WebClient) *WebAttempt {
-	a := &WebAttempt{attempt: attempt{spool: sink.NewSpool(min(c.cfg.ReadAheadBytes, webReadAhead), c.Budget)}}
+	a := &WebAttempt{spool: sink.NewSpool(min(c.cfg.ReadAheadBytes, webReadAhead), c.Budget)}
 	a.reader = a.spool.Open()
 	a.sink = sink.New(a.spool, nil, func(_ sink.State, head *sink.Head) {
 		a.head = head

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -191,9 +192,7 @@ type visit struct {
 
 func (w *world) dial(n *nodetest.Node, v visit) (*websocket.Conn, *http.Response, error) {
 	header := http.Header{"Origin": {cmp.Or(v.origin, "https://chat.test")}, "Cookie": {"theme=dark; login=" + v.login}}
-	for name, values := range v.header {
-		header[name] = values
-	}
+	maps.Copy(header, v.header)
 	url := fmt.Sprintf("http://%s.test:3000%s&aqueduct_session_id=%s&aqueduct_after=%s&%s", n.Name, cmp.Or(v.path, "/chat?room=1"), v.id, v.after,
 		cmp.Or(v.params, "aqueduct_on_gap=message&aqueduct_on_loss=close&aqueduct_on_store_failure=relay"))
 	return websocket.Dial(w.t.Context(), url, &websocket.DialOptions{

@@ -52,7 +52,7 @@ func TestLoginPageGetsTheVisitorsHeadersAndMayRenewItsCookie(t *testing.T) {
 	run(t, func(w *world) {
 		w.setLoginPage(func(rw http.ResponseWriter, r *http.Request) {
 			got := r.Host + r.RequestURI
-			for _, name := range strings.Fields("Authorization X-Forwarded-For Accept Accept-Encoding Cache-Control Range X-Original-Url Upgrade") {
+			for name := range strings.FieldsSeq("Authorization X-Forwarded-For Accept Accept-Encoding Cache-Control Range X-Original-Url Upgrade") {
 				got += "|" + r.Header.Get(name)
 			}
 			want := fmt.Sprintf("chat.test/me?fields=id|Bearer x|%s|application/json|identity|no-cache, no-store|||", w.Net.Machine("phone.test").Addr())

@@ -37,7 +37,7 @@ type diagnosis struct {
 
 // Diagnose returns the health of a fleet.
 func Diagnose(s Survey) fleetwire.Health {
-	d := &diagnosis{Survey: s, Findings: fleetwire.Findings{Faults: []string{}, Notices: []string{}}, misspelt: make(map[string]bool)}
+	d := &diagnosis{Survey: s, Faults: []string{}, Notices: []string{}, misspelt: make(map[string]bool)}
 	d.details = make(map[string]fleetwire.Notice)
 	names := d.regionNames()
 	for _, name := range names {

@@ -22,9 +22,8 @@ func newWorld() *world {
 		region := id[:3]
 		sees := map[string]redirect.State{"ams": redirect.Live, "iad": redirect.Live, "ord": redirect.Live}
 		delete(sees, region)
-		w.Nodes = append(w.Nodes, Node{ID: id, ListedAs: region, Sees: sees, Checks: Checks{
-			Version: "v1", Region: region, Members: []string{region + "-1", region + "-2"}, Setting: "LIST", Valkey: map[string]string{"kv:1": ""},
-		}})
+		w.Nodes = append(w.Nodes, Node{ID: id, ListedAs: region, Sees: sees,
+			Version: "v1", Region: region, Members: []string{region + "-1", region + "-2"}, Setting: "LIST", Valkey: map[string]string{"kv:1": ""}})
 	}
 	return w
 }
@@ -88,7 +87,7 @@ func TestAbsentNode(t *testing.T) {
 		{time.Hour, Absent{Entry: uncopied}, "Node ams-2 is down.*1h0m0s ago. It held 7 jobs without a copy[^`\n]*`aquifer cluster forget ams-2`."},
 		{time.Hour, Absent{Entry: copied, Copies: 6}, "Node .*6 jobs, with copies.*`aquifer cluster takeover ams-2`.*"},
 		{time.Hour, Absent{Entry: copied}, "Node .*7 jobs, whose copies this node cannot find.*"},
-		{time.Hour, Absent{Entry: census.Entry{Jobs: 7, Uncopied: 1}, TakenOver: true}, "Node .*1 job without a copy.*"},
+		{time.Hour, Absent{Jobs: 7, Uncopied: 1, TakenOver: true}, "Node .*1 job without a copy.*"},
 		{time.Minute, Absent{Entry: copied, TakenOver: true}, "Node .*have taken over its jobs.*"},
 		{time.Hour, Absent{Entry: copied, TakenOver: true}, "notice: Node ams-2 has dropped out.*"},
 		{time.Hour, Absent{Listed: true}, "Node .*no jobs.*AQUIFER_CLUSTER_MEMBERS.*"},
