@@ -69,7 +69,8 @@ func (w *peerWiring) addRebalancing() *rebalance.Service {
 		Enabled: func() bool {
 			leaves := w.draining.Load() || w.inDrainedRegion()
 			return !leaves && !w.cfg.placedByControlPlane()
-		}}
+		},
+	}
 	w.register(feature{
 		Name: "rebalancing", Routes: peerRoute(rebalance.Path, s),
 		Configure: func(c *api.Config) { c.MovesJobs = func() bool { return w.mover.Moving() || w.draining.Load() } },

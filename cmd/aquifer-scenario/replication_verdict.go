@@ -149,15 +149,15 @@ func losesCancellation(disturbed []disturbance, e *entry, c event) bool {
 func describe(e *entry, disturbed []disturbance) string {
 	since := func(t time.Time) int64 { return t.Sub(e.Sent).Milliseconds() }
 	var text strings.Builder
-	text.WriteString(fmt.Sprintf("%s of %s, sent at %s, %s", e.Key, e.User, e.Sent.UTC().Format("15:04:05.000"), history(e)))
+	fmt.Fprintf(&text, "%s of %s, sent at %s, %s", e.Key, e.User, e.Sent.UTC().Format("15:04:05.000"), history(e))
 	if !e.Cancelled.IsZero() {
-		text.WriteString(fmt.Sprintf("; cancelled after %d ms", since(e.Cancelled)))
+		fmt.Fprintf(&text, "; cancelled after %d ms", since(e.Cancelled))
 	}
 	for _, h := range e.Hooks {
-		text.WriteString(fmt.Sprintf("; %s reported %s as %s after %d ms", h.Node, h.Job, h.Status, since(h.At)))
+		fmt.Fprintf(&text, "; %s reported %s as %s after %d ms", h.Node, h.Job, h.Status, since(h.At))
 	}
 	for _, d := range disturbed {
-		text.WriteString(fmt.Sprintf("; case %q at %s from %d to %d ms", d.What, d.Place, since(d.From), since(d.Until)))
+		fmt.Fprintf(&text, "; case %q at %s from %d to %d ms", d.What, d.Place, since(d.From), since(d.Until))
 	}
 	return text.String()
 }

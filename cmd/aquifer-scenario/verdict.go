@@ -204,9 +204,9 @@ func findCause(disturbed []disturbance, from, to time.Time, nodes ...endpoint) s
 // history describes a job's acknowledgement and attempts, with times in ms since it was sent.
 func history(e *entry) string {
 	var text strings.Builder
-	text.WriteString(fmt.Sprintf("accepted by %s as %s after %d ms", e.Owner, e.Job, e.Acked.Sub(e.Sent).Milliseconds()))
+	fmt.Fprintf(&text, "accepted by %s as %s after %d ms", e.Owner, e.Job, e.Acked.Sub(e.Sent).Milliseconds())
 	for _, c := range e.Calls {
-		text.WriteString(fmt.Sprintf("; %s called for %s, attempt %s, after %d ms", c.Node, c.Job, c.Attempt, c.At.Sub(e.Sent).Milliseconds()))
+		fmt.Fprintf(&text, "; %s called for %s, attempt %s, after %d ms", c.Node, c.Job, c.Attempt, c.At.Sub(e.Sent).Milliseconds())
 	}
 	return text.String()
 }

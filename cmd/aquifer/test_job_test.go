@@ -24,7 +24,8 @@ type testJob struct {
 func newTestJob(w *world, user, key, path, hook string) *testJob {
 	return &testJob{
 		UserID: user, IdempotentKey: key, Method: http.MethodPost, URL: w.target.URL + path, WebhookURL: w.receiver.URL + hook,
-		Body: []byte("the body of " + user + " " + key)}
+		Body: []byte("the body of " + user + " " + key),
+	}
 }
 
 // submit submits the job until a node acknowledges it. It retries while the node is down or temporarily rejects jobs.

@@ -42,7 +42,8 @@ func (s *Service) Upload(ctx context.Context, owner Owner, content io.Reader, de
 	u, err := describe()
 	o := object{
 		ID: id, Owner: owner, CreatedAt: now.UnixMilli(), Content: b, ContentUntil: until.UnixMilli(),
-		Keep: cmp.Or(u.Keep, Retention), Filename: u.Name}
+		Keep: cmp.Or(u.Keep, Retention), Filename: u.Name,
+	}
 	if err == nil {
 		err = s.Records.put(ctx, finished(o.header.record(), until))
 	}

@@ -37,7 +37,8 @@ func (l *lease) cross(failover bool, now time.Time) {
 	call := l.want.Call
 	x := &crossing{
 		User: call.User, Priority: call.Priority, Affinity: call.Affinity, Spilled: !failover, MaxWait: spillPatience,
-		Route: call.Pool, To: redirect.Node{Region: l.member.backend.Region}}
+		Route: call.Pool, To: redirect.Node{Region: l.member.backend.Region},
+	}
 	if failover {
 		x.OnlyRegion = len(withModel(l.pool.members, call, now)) == 1
 		x.MaxWait = time.Hour // the route's max_wait in that region applies

@@ -129,7 +129,7 @@ func forAnthropic(members []member) (kept []member) {
 			kept = append(kept, m)
 		case m.name != "additionalProperties":
 			_ = m.value.Compact() // so that the file's layout is not part of the request
-			description.WriteString(fmt.Sprintf("\n{%s: %s}", m.name, m.value))
+			fmt.Fprintf(&description, "\n{%s: %s}", m.name, m.value)
 		}
 	}
 	if strings.Contains(string(valueOf(members, "type")), `"object"`) {

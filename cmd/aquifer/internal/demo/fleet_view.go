@@ -50,13 +50,13 @@ func (f *fleet) row(r *region) string {
 		backend = "FAILED"
 	}
 	var row strings.Builder
-	row.WriteString(fmt.Sprintf("  [%c] %s  [%c] %-6s", f.regionKey(r), r.name, r.name[0], backend))
+	fmt.Fprintf(&row, "  [%c] %s  [%c] %-6s", f.regionKey(r), r.name, r.name[0], backend)
 	for _, p := range r.nodes {
 		state := [...]string{killed: "KILLED", starting: "starts", running: "up"}[p.state.Load()]
-		row.WriteString(fmt.Sprintf("  [%d] %s %-6s", 1+slices.Index(f.nodes, p), p.spec.ID, state))
+		fmt.Fprintf(&row, "  [%d] %s %-6s", 1+slices.Index(f.nodes, p), p.spec.ID, state)
 	}
 	for _, other := range f.regions {
-		row.WriteString(fmt.Sprintf("%7d", r.servedIn[other.name].Load()))
+		fmt.Fprintf(&row, "%7d", r.servedIn[other.name].Load())
 	}
 	return row.String()
 }
@@ -98,9 +98,9 @@ func (v fleetView) table(openLabel string) []string {
 
 func (v fleetView) line() string {
 	var line strings.Builder
-	line.WriteString(fmt.Sprintf("%3.0fs", v.elapsed.Seconds()))
+	fmt.Fprintf(&line, "%3.0fs", v.elapsed.Seconds())
 	for _, k := range v.kinds {
-		line.WriteString(fmt.Sprintf("  %s %d/%d", k.name, k.done, k.sent))
+		fmt.Fprintf(&line, "  %s %d/%d", k.name, k.done, k.sent)
 	}
 	return strings.TrimRight(fmt.Sprintf("%s  crossed %d  %s", line.String(), v.crossed, cmp.Or(v.event, v.fault)), " ")
 }

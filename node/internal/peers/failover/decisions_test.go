@@ -77,7 +77,8 @@ func TestOnlyWorkThatMeansTheSameElsewhereMoves(t *testing.T) {
 				return nil, err
 			}
 			return []netip.Addr{netip.MustParseAddr("203.0.113.2"), ip}, nil
-		}}
+		},
+	}
 	for _, c := range []struct {
 		job   job.Request
 		needs scope

@@ -22,8 +22,10 @@ func newWorld() *world {
 		region := id[:3]
 		sees := map[string]redirect.State{"ams": redirect.Live, "iad": redirect.Live, "ord": redirect.Live}
 		delete(sees, region)
-		w.Nodes = append(w.Nodes, Node{ID: id, ListedAs: region, Sees: sees,
-			Version: "v1", Region: region, Members: []string{region + "-1", region + "-2"}, Setting: "LIST", Valkey: map[string]string{"kv:1": ""}})
+		w.Nodes = append(w.Nodes, Node{
+			ID: id, ListedAs: region, Sees: sees,
+			Version: "v1", Region: region, Members: []string{region + "-1", region + "-2"}, Setting: "LIST", Valkey: map[string]string{"kv:1": ""},
+		})
 	}
 	return w
 }
