@@ -83,7 +83,6 @@ image-files:
 deps: ## Install the Debian, PyPI and npm packages that the tests need.
 	.ci/valkey
 	.ci/haproxy
-	.ci/python
 	.ci/e2e-deps
 	.ci/client-typescript deps
 
