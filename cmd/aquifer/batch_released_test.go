@@ -21,6 +21,7 @@ func TestBatchContinuesTheFilesOfV090(t *testing.T) { checkReleasedBatchFiles(t,
 func TestBatchContinuesTheFilesOfV0100(t *testing.T) { checkReleasedBatchFiles(t, "v0.10.0") }
 func TestBatchContinuesTheFilesOfV0110(t *testing.T) { checkReleasedBatchFiles(t, "v0.11.0") }
 func TestBatchContinuesTheFilesOfV0120(t *testing.T) { checkReleasedBatchFiles(t, "v0.12.0") }
+func TestBatchContinuesTheFilesOfV0130(t *testing.T) { checkReleasedBatchFiles(t, "v0.13.0") }
 
 func checkReleasedBatchFiles(t *testing.T, release string) {
 	archive, err := zip.OpenReader("../../node/systemtest/storage/testdata/released/" + release + "/command.zip")

@@ -37,21 +37,23 @@ func TestLimitsOfV0120ReachNewNodesInTheirScope(t *testing.T) {
 }
 
 func TestLargeResponseOfV0120ReachesItsWebhookWhole(t *testing.T) {
-	storesOfV0120("large-").open(t, func(t *testing.T, s *fixture.Stage) {
-		receiver := s.Add(nodetest.NewServer(s.Net.MachineAt("receiver.test", "127.0.0.1"), "9001"))
-		s.Node.Start()
-		time.Sleep(10 * time.Minute)
-		want := strings.Repeat("a", 200_000) + strings.Repeat("b", 200_000) + strings.Repeat("c", 200_000)
-		whole := 0
-		for _, r := range receiver.Requests() {
-			if strings.Contains(string(r.Body), `"`+want+`"`) {
-				whole++
-			}
+	storesOfV0120("large-").open(t, checkReleasedLargeResponse)
+}
+
+func checkReleasedLargeResponse(t *testing.T, s *fixture.Stage) {
+	receiver := s.Add(nodetest.NewServer(s.Net.MachineAt("receiver.test", "127.0.0.1"), "9001"))
+	s.Node.Start()
+	time.Sleep(10 * time.Minute)
+	want := strings.Repeat("a", 200_000) + strings.Repeat("b", 200_000) + strings.Repeat("c", 200_000)
+	whole := 0
+	for _, r := range receiver.Requests() {
+		if strings.Contains(string(r.Body), `"`+want+`"`) {
+			whole++
 		}
-		if whole != 1 {
-			t.Errorf("%d of %d requests have the whole response, want 1", whole, len(receiver.Requests()))
-		}
-	})
+	}
+	if whole != 1 {
+		t.Errorf("%d of %d requests have the whole response, want 1", whole, len(receiver.Requests()))
+	}
 }
 
 func TestSessionOfV0120TakesTheFirstAcceptedCredentials(t *testing.T) {

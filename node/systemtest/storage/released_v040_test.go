@@ -27,18 +27,23 @@ type releasedStores struct {
 func (r releasedStores) open(t *testing.T, test func(*testing.T, *fixture.Stage)) {
 	for _, backend := range []string{"pebble", "sqlite"} {
 		t.Run(backend, func(t *testing.T) {
-			db := filepath.Join(unzip(t, r.prefix+backend+".zip"), "aquifer.db")
 			nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
 				time.Sleep(time.Until(r.written))
 				s := &fixture.Stage{Fleet: f, T: t, Node: f.NewNode("one")}
-				if backend == "sqlite" {
-					s.Node.Configure(func(c *node.Config) { c.StoreBackend, c.DBPath = backend, db })
-				} else if ok, err := vfs.Clone(vfs.Default, s.Node.Disk.FS(), db, "/data/aquifer.db"); !ok || err != nil {
-					t.Fatalf("copy the data: found %v, error %v", ok, err)
-				}
+				r.restore(t, s.Node, backend)
 				test(t, s)
 			})
 		})
+	}
+}
+
+// restore gives a node that has not started yet the store of a backend.
+func (r releasedStores) restore(t *testing.T, n *nodetest.Node, backend string) {
+	db := filepath.Join(unzip(t, r.prefix+backend+".zip"), "aquifer.db")
+	if backend == "sqlite" {
+		n.Configure(func(c *node.Config) { c.StoreBackend, c.DBPath = backend, db })
+	} else if ok, err := vfs.Clone(vfs.Default, n.Disk.FS(), db, "/data/aquifer.db"); !ok || err != nil {
+		t.Fatalf("copy the data: found %v, error %v", ok, err)
 	}
 }
 

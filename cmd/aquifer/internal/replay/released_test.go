@@ -29,6 +29,7 @@ func TestFileOfV090IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.
 func TestFileOfV0100IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.10.0.responses") }
 func TestFileOfV0110IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.11.0.responses") }
 func TestFileOfV0120IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.12.0.responses") }
+func TestFileOfV0130IsReplayed(t *testing.T) { checkReleasedFile(t, "testdata/v0.13.0.responses") }
 
 // The scripts under node/systemtest/storage/testdata/released made these files with real runs. They must never change.
 func checkReleasedFile(t *testing.T, path string) {

@@ -30,6 +30,7 @@ const (
 	fixturesV0100    = "testdata/v0.10.0/"
 	fixturesV0110    = "testdata/v0.11.0/"
 	fixturesV0120    = "testdata/v0.12.0/"
+	fixturesV0130    = "testdata/v0.13.0/"
 	releasedKey      = "kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk"
 	releasedTarget   = "127.0.0.1:9000"
 	releasedReceiver = "127.0.0.1:9001"
@@ -67,6 +68,10 @@ func TestCopiesOfV0120AreAdoptedAndTheirWorkRuns(t *testing.T) {
 	checkReleasedCopies(t, fixturesV0120, "first", "second", "third")
 }
 
+func TestCopiesOfV0130AreAdoptedAndTheirWorkRuns(t *testing.T) {
+	checkReleasedCopies(t, fixturesV0130, "first", "second", "third")
+}
+
 func TestCopiedUsersOfV060CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV060) }
 func TestCopiedUsersOfV070CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV070) }
 func TestCopiedUsersOfV080CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV080) }
@@ -75,6 +80,7 @@ func TestCopiedUsersOfV090CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fix
 func TestCopiedUsersOfV0100CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV0100) }
 func TestCopiedUsersOfV0110CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV0110) }
 func TestCopiedUsersOfV0120CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV0120) }
+func TestCopiedUsersOfV0130CanBeRevoked(t *testing.T) { checkReleasedUsers(t, fixturesV0130) }
 
 func TestCopiedUsageOfV0100IsRead(t *testing.T) {
 	written := time.Date(2027, time.January, 3, 8, 0, 0, 0, time.UTC)
@@ -94,6 +100,10 @@ func TestCopiedUsageOfV0110IsRead(t *testing.T) {
 
 func TestCopiedUsageOfV0120IsRead(t *testing.T) {
 	checkReleasedVisitors(t, fixturesV0120, time.Date(2027, time.January, 5, 9, 0, 0, 0, time.UTC))
+}
+
+func TestCopiedUsageOfV0130IsRead(t *testing.T) {
+	checkReleasedVisitors(t, fixturesV0130, time.Date(2027, time.January, 8, 4, 0, 0, 0, time.UTC))
 }
 
 func checkReleasedVisitors(t *testing.T, fixtures string, written time.Time) {
@@ -185,6 +195,10 @@ func TestBackupsOfV0110RestoreAndTheirWorkRuns(t *testing.T) {
 
 func TestBackupsOfV0120RestoreAndTheirWorkRuns(t *testing.T) {
 	checkReleasedBackups(t, fixturesV0120, "first", "second", "third")
+}
+
+func TestBackupsOfV0130RestoreAndTheirWorkRuns(t *testing.T) {
+	checkReleasedBackups(t, fixturesV0130, "first", "second", "third")
 }
 
 func checkReleasedBackups(t *testing.T, fixtures string, ordered ...string) {
