@@ -2,7 +2,6 @@ package a2a
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
@@ -10,19 +9,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/version"
 )
-
-// agentCard is the SDK's card with the security requirements in the form of the specification. The SDK writes the scopes of a
-// scheme as an array, and the specification as an object with a list.
-type agentCard struct {
-	*sdk.AgentCard
-	SecurityRequirements json.RawMessage `json:"securityRequirements,omitempty"`
-}
-
-// Card implements a2asrv.AgentCardProducer.
-func (c agentCard) Card(context.Context) (*sdk.AgentCard, error) { return c.AgentCard, nil }
-
-// CardJSON implements a2asrv.AgentCardJSONProducer.
-func (c agentCard) CardJSON(context.Context) ([]byte, error) { return json.Marshal(c) }
 
 func (a *agent) serveCard(w http.ResponseWriter, r *http.Request) {
 	endpoint := a.config.PublicURL
@@ -33,12 +19,12 @@ func (a *agent) serveCard(w http.ResponseWriter, r *http.Request) {
 	default:
 		endpoint = "http://" + r.Host
 	}
-	a2asrv.NewAgentCardHandler(a.card(endpoint)).ServeHTTP(w, r)
+	a2asrv.NewStaticAgentCardHandler(a.card(endpoint)).ServeHTTP(w, r)
 }
 
-func (a *agent) card(endpoint string) agentCard {
+func (a *agent) card(endpoint string) *sdk.AgentCard {
 	modes := []string{"application/json"}
-	card := agentCard{AgentCard: &sdk.AgentCard{
+	card := &sdk.AgentCard{
 		Name:                "Aquifer",
 		Description:         "Sends HTTP requests from a durable queue, no faster than each API allows, and retries them.",
 		Version:             version.String(),
@@ -53,10 +39,10 @@ func (a *agent) card(endpoint string) agentCard {
 				"or has a user token. The task's artifact is a data part with response_status and body.",
 			Examples: []string{`{"user_id": "ada", "method": "GET", "url": "https://api.example.com/ping"}`},
 		}},
-	}}
+	}
 	if a.host.TokenRequired {
 		card.SecuritySchemes = sdk.NamedSecuritySchemes{"bearer": sdk.HTTPAuthSecurityScheme{Scheme: "Bearer", Description: "An API token or a user token of the node."}}
-		card.SecurityRequirements = json.RawMessage(`[{"schemes":{"bearer":{"list":[]}}}]`)
+		card.SecurityRequirements = sdk.SecurityRequirementsOptions{{"bearer": {}}}
 	}
 	return card
 }

@@ -31,7 +31,7 @@ func TestDeletingAPushConfigHasAResult(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
 		api, n := f.Target("api.test"), startNode(f, "a")
 		task := send(t, connect(t, f, n), get(api.URL("/")))
-		for id, want := range map[sdk.TaskID]string{task.ID: `{"result":{},"jsonrpc":"2.0","id":7}`, "unknown": `{"jsonrpc":"2.0","id":7,"error":`} {
+		for id, want := range map[sdk.TaskID]string{task.ID: `{"jsonrpc":"2.0","id":7,"result":{}}`, "unknown": `{"jsonrpc":"2.0","id":7,"error":`} {
 			call := `{"jsonrpc":"2.0","id":7,"method":"DeleteTaskPushNotificationConfig","params":{"tenant":"ada","taskId":"` + string(id) + `"}}`
 			if _, text := exchange(t, f, "POST", n.URL(), call); !strings.HasPrefix(text, want) {
 				t.Errorf("got %s, want %s", text, want)

@@ -26,7 +26,7 @@ func TestCard(t *testing.T) {
 		}
 		closed := startNode(f, "b", func(c *node.Config) { c.Auth.APITokens = []string{"an-api-token-of-the-test"} })
 		_, text := exchange(t, f, http.MethodGet, closed.URL()+"/.well-known/agent-card.json", "")
-		if !strings.Contains(text, `"securityRequirements":[{"schemes":{"bearer":{"list":[]}}}]`) || !strings.Contains(text, `"httpAuthSecurityScheme"`) {
+		if !strings.Contains(text, `"securityRequirements":[{"schemes":{"bearer":{}}}]`) || !strings.Contains(text, `"httpAuthSecurityScheme"`) {
 			t.Errorf("the card of a node with tokens is %s", text)
 		}
 		if status, text := exchange(t, f, http.MethodPost, closed.URL(), ""); status != http.StatusUnauthorized {
