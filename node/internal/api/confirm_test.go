@@ -76,7 +76,7 @@ func TestClientThatLeftConfirmsNothing(t *testing.T) {
 		resp := open(t, transport(t, serve(t, f.handler()), false), "")
 		synctest.Wait()
 		_ = resp.Body.Close()
-		synctest.Wait()
+		synctest.Sleep(time.Second) // the transport reads on for a moment before it closes the connection
 		if confirmed, took := finish(f, s, "result"); confirmed || took != 0 {
 			t.Errorf("confirmed %v after %v, want no at once", confirmed, took)
 		}

@@ -251,10 +251,14 @@ func TestHeadersMustArriveInTime(t *testing.T) {
 	})
 }
 
+// linger is how long the server keeps a connection after a response whose request it has not read to the end, so that the client gets
+// the response and not a reset. A socket is half-closed meanwhile, but a pipe cannot be.
+const linger = 500 * time.Millisecond
+
 func TestBodyMustArriveInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lived, answer := lifetime(t, newFake().handler(), "POST /jobs HTTP/1.1\r\nHost: node\r\nContent-Length: 1000\r\n\r\n", strings.Repeat("x", 1000))
-		if lived != time.Minute || !strings.HasPrefix(answer, "HTTP/1.1 400 ") || !strings.Contains(answer, "the body must arrive within 60 s") || !strings.Contains(answer, "Connection: close") {
+		if lived != time.Minute+linger || !strings.HasPrefix(answer, "HTTP/1.1 400 ") || !strings.Contains(answer, "the body must arrive within 60 s") || !strings.Contains(answer, "Connection: close") {
 			t.Errorf("cut after %v, got %q; want a 400 after 60 s", lived, answer)
 		}
 	})
@@ -332,4 +336,5 @@ func testLargeBodiesNeedMemory(t *testing.T, h2 bool) {
 	if n := f.reserved.Load(); n != 0 {
 		t.Errorf("HTTP/2 %v: %d bytes are still reserved", h2, n)
 	}
+	synctest.Sleep(linger)
 }
