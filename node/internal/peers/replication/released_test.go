@@ -214,7 +214,7 @@ func checkReleasedBackups(t *testing.T, fixtures string, ordered ...string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			a := w.member("a", "AQUIFER_STORE_BACKEND="+backend)
+			a := w.member("a", "AQUIFER_STORE_BACKEND="+backend, "AQUIFER_TRUSTED_NETWORKS=loopback") // some stores have had tokens
 			a.dir = restore(t, archive)
 			a.run()
 			defer a.stop()
