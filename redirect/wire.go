@@ -2,11 +2,10 @@ package redirect
 
 import (
 	"bytes"
-	"net/http"
-	"slices"
-
 	"encoding/json/jsontext"
 	"encoding/json/v2"
+	"net/http"
+	"slices"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/jobjson"
 	"github.com/aquifer-fleet/aquifer/redirect/internal/tour"

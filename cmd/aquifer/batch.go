@@ -4,14 +4,13 @@ package main
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"strings"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/batchrun"
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/runner"

@@ -4,6 +4,8 @@ package main
 
 import (
 	"cmp"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
 	"maps"
 	"math"
@@ -11,9 +13,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/batchrun"
 	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"

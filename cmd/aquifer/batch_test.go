@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"encoding/json/v2"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -15,8 +16,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-
-	"encoding/json/v2"
 )
 
 // batchWorld is a runWorld whose provider answers a prompt in upper case. It holds the prompt "hold", and rejects "bad".

@@ -2,13 +2,12 @@ package main
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"text/tabwriter"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 )

@@ -2,12 +2,11 @@ package main
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"fmt"
 	"io"
 	"iter"
 	"time"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/events"

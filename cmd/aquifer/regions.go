@@ -2,11 +2,10 @@ package main
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"fmt"
 	"text/tabwriter"
 	"time"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 )

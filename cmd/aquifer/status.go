@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -10,8 +11,6 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/client"

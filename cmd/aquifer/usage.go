@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json/jsontext"
 	"fmt"
 	"io"
 	"maps"
@@ -10,7 +11,6 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"encoding/json/jsontext"
 	"github.com/dustin/go-humanize"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/usagewire"

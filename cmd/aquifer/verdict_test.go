@@ -4,6 +4,7 @@ package main
 
 import (
 	"encoding/csv"
+	"encoding/json/v2"
 	"fmt"
 	"io"
 	"maps"
@@ -15,8 +16,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 	"github.com/aquifer-fleet/aquifer/node/client"

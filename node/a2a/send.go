@@ -2,10 +2,10 @@ package a2a
 
 import (
 	"context"
-	"iter"
-
 	"encoding/json/jsontext"
 	"encoding/json/v2"
+	"iter"
+
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 
 	"github.com/aquifer-fleet/aquifer/node/events"

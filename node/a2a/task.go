@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
 	"strings"
 
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 	sdk "github.com/a2aproject/a2a-go/v2/a2a"
 
 	"github.com/aquifer-fleet/aquifer/node/adapter"

@@ -3,14 +3,13 @@ package client
 import (
 	"bytes"
 	"context"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
 	"io"
 	"net/http"
 	"strconv"
 	"time"
-
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 )
 
 // BatchResult is the node's response for one job of a batch.

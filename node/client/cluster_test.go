@@ -1,10 +1,9 @@
 package client_test
 
 import (
+	"encoding/json/v2"
 	"reflect"
 	"testing"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"

@@ -2,13 +2,12 @@ package client
 
 import (
 	"bytes"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
 	"time"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -9,8 +10,6 @@ import (
 	"mime"
 	"net/http"
 	"time"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 )

@@ -2,11 +2,10 @@ package client
 
 import (
 	"encoding/binary"
+	"encoding/json/v2"
 	"errors"
 	"io"
 	"os"
-
-	"encoding/json/v2"
 )
 
 const (

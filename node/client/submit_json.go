@@ -2,9 +2,8 @@ package client
 
 import (
 	"context"
-	"net/http"
-
 	"encoding/json/jsontext"
+	"net/http"
 )
 
 // SubmitJSON is like Submit for a job that is already encoded as the JSON body of POST /jobs.

@@ -1,10 +1,9 @@
 package events
 
 import (
+	"encoding/json/v2"
 	"fmt"
 	"strconv"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 )

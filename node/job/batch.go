@@ -2,7 +2,6 @@ package job
 
 import (
 	"bytes"
-
 	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"

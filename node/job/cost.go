@@ -1,10 +1,9 @@
 package job
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"strconv"
-
-	"encoding/json/jsontext"
 )
 
 // The bounds of a request's cost.

@@ -2,10 +2,9 @@ package job
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"slices"
 	"strings"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )

@@ -1,9 +1,8 @@
 package job
 
 import (
-	"strings"
-
 	"encoding/json/jsontext"
+	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )

@@ -2,14 +2,14 @@ package job
 
 import (
 	"cmp"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"iter"
 	"net/http"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 	"golang.org/x/net/http/httpguts"
 )
 

@@ -3,12 +3,11 @@ package job
 import (
 	"bytes"
 	"cmp"
+	"encoding/json/jsontext"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )

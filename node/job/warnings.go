@@ -1,11 +1,10 @@
 package job
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"slices"
 	"strings"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/internal/didyoumean"
 )

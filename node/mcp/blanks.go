@@ -1,10 +1,9 @@
 package mcp
 
 import (
+	"encoding/json/jsontext"
 	"slices"
 	"strconv"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/jobjson"
 	"github.com/aquifer-fleet/aquifer/node/job"

@@ -2,13 +2,12 @@ package protocol
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"strconv"
 	"unicode/utf8"
-
-	"encoding/json/jsontext"
-	jsonv2 "encoding/json/v2"
 )
 
 // Envelope is the shape of every message. Empty fields are omitted on the wire.

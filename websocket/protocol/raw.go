@@ -3,11 +3,10 @@ package protocol
 import (
 	"bytes"
 	"encoding/base64"
-	"errors"
-	"unicode/utf8"
-
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
+	"errors"
+	"unicode/utf8"
 )
 
 // The first member of a payload that wraps a message of a raw backend.

@@ -3,12 +3,11 @@ package textfile
 import (
 	"bufio"
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-
-	"encoding/json/jsontext"
 )
 
 // Values reads the JSON values of a file one at a time. It does not check names and encoding, so that one bad value does not end

@@ -6,10 +6,9 @@ package llm
 import (
 	"bytes"
 	"cmp"
+	"encoding/json/v2"
 	"math"
 	"strconv"
-
-	"encoding/json/v2"
 )
 
 // Request is what a request says about its tokens.

@@ -2,11 +2,10 @@ package llm
 
 import (
 	"bytes"
-	"maps"
-	"slices"
-
 	"encoding/json/jsontext"
 	"encoding/json/v2"
+	"maps"
+	"slices"
 )
 
 // Failure is an error that a response reports in its body, although its status is 200.

@@ -2,12 +2,11 @@ package llm
 
 import (
 	"bytes"
+	"encoding/json/v2"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
-
-	"encoding/json/v2"
 )
 
 // shownBytes is how much of a body a message quotes.

@@ -2,6 +2,8 @@ package llm
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"io"
 	"net/http"
 	"slices"
@@ -9,8 +11,6 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 	"pgregory.net/rapid"
 )
 

@@ -1,11 +1,10 @@
 package modelapi
 
 import (
+	"encoding/json/v2"
 	"regexp"
 	"slices"
 	"strconv"
-
-	"encoding/json/v2"
 )
 
 var dynamoCacheGauge = regexp.MustCompile(`dynamo_frontend_model_(?:total_kv_blocks|kv_cache_block_size)\{.*\} (\d{1,8})\n`)

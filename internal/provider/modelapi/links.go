@@ -1,12 +1,11 @@
 package modelapi
 
 import (
+	"encoding/json/jsontext"
 	"io"
 	"net/http"
 	"slices"
 	"strings"
-
-	"encoding/json/jsontext"
 )
 
 // maxLinkBytes limits the string that a LinkRewriter holds back.

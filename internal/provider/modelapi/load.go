@@ -2,11 +2,10 @@ package modelapi
 
 import (
 	"bytes"
+	"encoding/json/v2"
 	"math"
 	"regexp"
 	"strconv"
-
-	"encoding/json/v2"
 )
 
 // Load is what an inference server reports about the requests of all its clients.

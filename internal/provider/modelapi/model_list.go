@@ -1,14 +1,13 @@
 package modelapi
 
 import (
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"net/url"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
-
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 )
 
 // Model is an entry of a model list.

@@ -1,11 +1,10 @@
 package modelapi
 
 import (
+	"encoding/json/jsontext"
 	"net/http"
 	"strings"
 	"testing"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 )

@@ -2,12 +2,11 @@ package modelapi
 
 import (
 	"cmp"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"net/url"
 	"slices"
 	"strings"
-
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 )
 
 // The native model lists of Ollama and Gemini have one form: an array "models" of objects with a "name".

@@ -1,11 +1,10 @@
 package modelapi
 
 import (
+	"encoding/json/v2"
 	"net/http"
 	"regexp"
 	"strings"
-
-	"encoding/json/v2"
 )
 
 // maxRemovalBytes exceeds the size of a request without a prompt.

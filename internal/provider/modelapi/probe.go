@@ -1,9 +1,8 @@
 package modelapi
 
 import (
-	"strings"
-
 	"encoding/json/jsontext"
+	"strings"
 )
 
 // probes lists the smallest request that runs a model, by the end of an endpoint's path. The first match wins. A server that rejects

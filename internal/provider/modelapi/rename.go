@@ -2,11 +2,10 @@ package modelapi
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	neturl "net/url"
 	"slices"
 	"strings"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 )

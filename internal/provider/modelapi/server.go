@@ -3,13 +3,12 @@ package modelapi
 import (
 	"bytes"
 	"cmp"
+	"encoding/json/v2"
 	"net/url"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-
-	"encoding/json/v2"
 )
 
 // The values of owned_by with which servers list their models. Gateways such as LiteLLM use OpenAI's.

@@ -1,9 +1,8 @@
 package modelapi
 
 import (
-	"strings"
-
 	"encoding/json/v2"
+	"strings"
 )
 
 // AsksForStream reports whether a request to an inference server asks for a stream. It returns false for a body that it cannot read.

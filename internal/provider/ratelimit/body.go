@@ -2,11 +2,10 @@ package ratelimit
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"net/http"
 	"slices"
 	"strings"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 )

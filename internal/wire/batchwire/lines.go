@@ -2,11 +2,10 @@ package batchwire
 
 import (
 	"bytes"
-	"fmt"
-	"net/http"
-
 	"encoding/json/jsontext"
 	"encoding/json/v2"
+	"fmt"
+	"net/http"
 )
 
 // Line is a line of an input file.

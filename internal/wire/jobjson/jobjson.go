@@ -4,9 +4,8 @@ package jobjson
 import (
 	"bytes"
 	"cmp"
-	"errors"
-
 	"encoding/json/jsontext"
+	"errors"
 )
 
 // Without returns a copy of body without the fields that drop selects. The other values keep their bytes.

@@ -2,13 +2,12 @@ package mcpwire
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"io"
 	"net/http"
 	"strings"
-
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 )

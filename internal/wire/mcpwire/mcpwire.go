@@ -11,11 +11,10 @@ package mcpwire
 
 import (
 	"bytes"
-	"net/http"
-	"strings"
-
 	"encoding/json/jsontext"
 	"encoding/json/v2"
+	"net/http"
+	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 )

@@ -2,11 +2,10 @@ package mcpwire
 
 import (
 	"bytes"
+	"encoding/json/v2"
 	"io"
 	"net/http"
 	"strings"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 )

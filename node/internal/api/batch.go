@@ -2,14 +2,14 @@ package api
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"io"
 	"net/http"
 	"slices"
 	"strconv"
 	"sync"
 
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/aquifer-fleet/aquifer/cluster"

@@ -3,11 +3,10 @@ package api
 import (
 	"bytes"
 	"context"
+	"encoding/json/v2"
 	"net/http"
 	"slices"
 	"sync"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/job"

@@ -1,9 +1,8 @@
 package api
 
 import (
-	"net/http"
-
 	"encoding/json/jsontext"
+	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"

@@ -2,10 +2,9 @@ package api
 
 import (
 	"cmp"
+	"encoding/json/v2"
 	"net/http"
 	"time"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/fault"

@@ -3,9 +3,8 @@ package api
 import (
 	"bytes"
 	"cmp"
-	"net/http"
-
 	"encoding/json/v2"
+	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/fault"

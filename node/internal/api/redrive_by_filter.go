@@ -2,13 +2,12 @@ package api
 
 import (
 	"context"
+	"encoding/json/v2"
 	"iter"
 	"maps"
 	"net/http"
 	"slices"
 	"strconv"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"

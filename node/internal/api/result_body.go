@@ -1,12 +1,11 @@
 package api
 
 import (
+	"encoding/json/v2"
 	"maps"
 	"math"
 	"net/http"
 	"time"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"

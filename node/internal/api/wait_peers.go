@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"io"
 	"math/rand/v2"
 	"net/http"
@@ -9,8 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"

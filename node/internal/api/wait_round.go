@@ -3,11 +3,10 @@ package api
 import (
 	"bytes"
 	"context"
+	"encoding/json/jsontext"
 	"net/http"
 	"sync"
 	"time"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/fault"

@@ -1,12 +1,11 @@
 package batches
 
 import (
+	"encoding/json/jsontext"
 	"errors"
 	"io"
 	"slices"
 	"unicode/utf8"
-
-	"encoding/json/jsontext"
 )
 
 // isJSON reports whether content is exactly one JSON value. The error is that of reading content.

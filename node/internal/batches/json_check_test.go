@@ -1,13 +1,13 @@
 package batches
 
 import (
+	"encoding/json/jsontext"
 	"errors"
 	"io"
 	"strings"
 	"testing"
 	"testing/iotest"
 
-	"encoding/json/jsontext"
 	"pgregory.net/rapid"
 )
 

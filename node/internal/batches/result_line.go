@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -12,8 +14,6 @@ import (
 	"strconv"
 	"strings"
 
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 	"golang.org/x/text/runes"
 	"golang.org/x/text/transform"
 

@@ -2,12 +2,11 @@ package pool
 
 import (
 	"context"
+	"encoding/json/v2"
 	"fmt"
 	"net/http"
 	"slices"
 	"time"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/egress"
 	"github.com/aquifer-fleet/aquifer/internal/provider/modelapi"

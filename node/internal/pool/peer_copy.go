@@ -2,10 +2,9 @@ package pool
 
 import (
 	"context"
+	"encoding/json/v2"
 	"io"
 	"time"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 )

@@ -79,16 +79,16 @@ func TestSecretsInURLsAreHidden(t *testing.T) {
 	for text, want := range map[string]string{
 		"redis://sentinel:26379?master_set=m&sentinel_password=hunter2": "redis://sentinel:26379?master_set=[redacted]&sentinel_password=[redacted]",
 		"redis://u:hunter2@sentinel/1?sentinel_user=hunter2":            "redis://[redacted]@sentinel/1?sentinel_user=[redacted]",
-		"http://host/x?hunter2":                                         "http://host/x?[redacted]",
-		"http://host/x?token=hunter2#hunter2":                           "http://host/x?token=[redacted]",
-		"http://host/x?token=hunter2;hunter2?hunter2=hunter2&a=":        "http://host/x?token=[redacted]&a=[redacted]",
-		"http://host/x#hunter2":                                         "http://host/x#[redacted]",
-		"http://host/x#?token=hunter2":                                  "http://host/x#[redacted]",
-		"http://host/?token=a@hunter2":                                  "http://[redacted]",
-		"redis://u:a?hunter2@host/":                                     "redis://[redacted]",
-		"http://host/#a@hunter2":                                        "http://[redacted]",
-		"http://host/x":                                                 "http://host/x",
-		"":                                                              "",
+		"http://host/x?hunter2":                                  "http://host/x?[redacted]",
+		"http://host/x?token=hunter2#hunter2":                    "http://host/x?token=[redacted]",
+		"http://host/x?token=hunter2;hunter2?hunter2=hunter2&a=": "http://host/x?token=[redacted]&a=[redacted]",
+		"http://host/x#hunter2":                                  "http://host/x#[redacted]",
+		"http://host/x#?token=hunter2":                           "http://host/x#[redacted]",
+		"http://host/?token=a@hunter2":                           "http://[redacted]",
+		"redis://u:a?hunter2@host/":                              "redis://[redacted]",
+		"http://host/#a@hunter2":                                 "http://[redacted]",
+		"http://host/x":                                          "http://host/x",
+		"":                                                       "",
 	} {
 		if got := settings.RedactURL(text); got != want {
 			t.Errorf("%s is shown as %s, want %s", text, got, want)

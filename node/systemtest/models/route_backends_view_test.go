@@ -1,13 +1,12 @@
 package models_test
 
 import (
+	"encoding/json/v2"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"

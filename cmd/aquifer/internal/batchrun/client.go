@@ -3,14 +3,13 @@ package batchrun
 import (
 	"bytes"
 	"context"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
 	"time"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/backoff"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"

@@ -2,9 +2,8 @@ package batchrun
 
 import (
 	"cmp"
-	"strconv"
-
 	"encoding/json/v2"
+	"strconv"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 )

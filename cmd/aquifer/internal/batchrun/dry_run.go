@@ -2,9 +2,8 @@ package batchrun
 
 import (
 	"context"
-	"net/http"
-
 	"encoding/json/jsontext"
+	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 )

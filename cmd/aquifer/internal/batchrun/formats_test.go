@@ -2,14 +2,13 @@ package batchrun
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 )

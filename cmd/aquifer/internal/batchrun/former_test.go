@@ -1,6 +1,7 @@
 package batchrun
 
 import (
+	"encoding/json/v2"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -8,8 +9,6 @@ import (
 	"path"
 	"strings"
 	"testing"
-
-	"encoding/json/v2"
 )
 
 // A CSV input with the stored numbers makes the requests that an earlier release made of a workbook.

@@ -3,15 +3,14 @@ package batchrun
 import (
 	"bufio"
 	"context"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"os"
 	"time"
-
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/filelock"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"

@@ -2,14 +2,13 @@ package batchrun
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
 	"net/http"
-
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"

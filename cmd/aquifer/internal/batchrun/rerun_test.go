@@ -2,14 +2,14 @@ package batchrun
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 	"github.com/xuri/excelize/v2"
 )
 

@@ -2,13 +2,13 @@ package batchrun
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
 

@@ -2,14 +2,13 @@ package batchrun
 
 import (
 	"crypto/rand"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/filelock"
 )

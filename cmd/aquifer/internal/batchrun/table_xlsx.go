@@ -2,6 +2,7 @@ package batchrun
 
 import (
 	"cmp"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -10,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"encoding/json/jsontext"
 	"github.com/xuri/excelize/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/disk/textfile"

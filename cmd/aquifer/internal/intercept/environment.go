@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	_ "embed"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"net"
@@ -15,8 +16,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"encoding/json/v2"
 )
 
 // RestoreVariable records what Prepare has changed, so that a nested aquifer run finds the user's own proxy and certificates.

@@ -2,12 +2,11 @@ package replay
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"io"
 	"path"
 	"slices"
 	"strings"
-
-	"encoding/json/jsontext"
 )
 
 var (

@@ -3,13 +3,12 @@ package replay
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"hash/crc32"
 	"math"
 	"net/http"
 	"os"
-
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 )
 
 // A file is the line magic, followed by records. A record is a recordHead in big-endian order, the CRC-32 (IEEE) of that head, and

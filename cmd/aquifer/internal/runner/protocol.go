@@ -2,12 +2,11 @@ package runner
 
 import (
 	"bufio"
+	"encoding/json/v2"
 	"errors"
 	"net"
 	"os"
 	"syscall"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 )

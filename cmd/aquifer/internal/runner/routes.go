@@ -3,13 +3,12 @@ package runner
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/json/v2"
 	"fmt"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/intercept"
 )

@@ -3,6 +3,7 @@ package runner
 import (
 	"context"
 	"crypto/subtle"
+	"encoding/json/v2"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -13,8 +14,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/replay"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpserver"

@@ -2,9 +2,8 @@ package agentrpc
 
 import (
 	"bytes"
-	"errors"
-
 	"encoding/json/jsontext"
+	"errors"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"

@@ -2,10 +2,9 @@ package agentrpc
 
 import (
 	"context"
+	"encoding/json/v2"
 	"fmt"
 	"strings"
-
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/events"

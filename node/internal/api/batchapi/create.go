@@ -1,6 +1,8 @@
 package batchapi
 
 import (
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"io"
 	"maps"
@@ -10,9 +12,6 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
-
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/sigv4"
 	"github.com/aquifer-fleet/aquifer/node/fault"

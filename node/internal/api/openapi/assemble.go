@@ -2,11 +2,11 @@ package openapi
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
 	"io/fs"
 
-	"encoding/json/jsontext"
-	"encoding/json/v2"
 	"go.yaml.in/yaml/v4"
 )
 

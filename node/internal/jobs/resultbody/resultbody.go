@@ -9,12 +9,11 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
+	"encoding/json/jsontext"
 	"errors"
 	"io"
 	"slices"
 	"unicode/utf8"
-
-	"encoding/json/jsontext"
 
 	"github.com/aquifer-fleet/aquifer/internal/disk/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"

@@ -3,10 +3,9 @@ package bodymem
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"io"
 	"math"
-
-	"encoding/json/jsontext"
 )
 
 // Budget is the node's memory budget for request bodies. Its errors are faults of kind Overloaded.
