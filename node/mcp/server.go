@@ -57,7 +57,7 @@ func newServer(node *client.Client, enqueue schema) *server {
 // handle adapts a tool's function to the SDK. An error becomes a result with isError, because the model sees only results.
 func handle[Result any](call func(context.Context, *sdk.CallToolRequest) (Result, error)) sdk.ToolHandler {
 	return func(ctx context.Context, request *sdk.CallToolRequest) (*sdk.CallToolResult, error) {
-		if args := jsontext.Value(request.Params.Arguments); len(args) == 0 || args.Kind() == 'n' {
+		if args := request.Params.Arguments; len(args) == 0 || args.Kind() == 'n' {
 			request.Params.Arguments = []byte("{}")
 		}
 		result, err := call(ctx, request)

@@ -71,7 +71,7 @@ func (r *bodyReader) receive(src io.Reader, length, limit int64) error {
 		free := r.buf[len(r.buf):cap(r.buf)]
 		n, err := src.Read(free[:min(int64(len(free)), most-r.size())])
 		r.buf = r.buf[:len(r.buf)+n]
-		if err == io.EOF && r.size() < most { //nolint:errorlint // a wrapped io.EOF is a body that broke off
+		if err == io.EOF && r.size() < most { // a wrapped io.EOF is a body that broke off
 			return nil
 		}
 		if err != nil && r.size() < most {

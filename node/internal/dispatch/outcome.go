@@ -81,10 +81,10 @@ func (o *Outcome) fail(err error, limit time.Duration) {
 	}
 	o.Class, o.MaybeExecuted, o.NoRetry = classes[e.Cause], e.Sent, e.Cause == egress.Unsendable
 	if limit > 0 && o.Took >= limit-deadlineSlack {
-		switch {
-		case e.Cause == egress.Timeout:
+		switch e.Cause {
+		case egress.Timeout:
 			o.Err = &timeoutError{fmt.Sprintf("no complete response within %v", limit), err}
-		case e.Cause == egress.ConnectTimeout:
+		case egress.ConnectTimeout:
 			o.Err = &timeoutError{fmt.Sprintf("no connection within %v", limit), err}
 		}
 	}

@@ -226,7 +226,7 @@ func (g slowGateway) RoundTrip(r *http.Request) (*http.Response, error) {
 	defer cancel()
 	resp, err := g.RoundTripper.RoundTrip(r.WithContext(ctx))
 	if err != nil {
-		return &http.Response{StatusCode: http.StatusGatewayTimeout, Body: http.NoBody}, nil //nolint:nilerr // as a gateway
+		return &http.Response{StatusCode: http.StatusGatewayTimeout, Body: http.NoBody}, nil // as a gateway
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)

@@ -84,7 +84,7 @@ func TestTombstoneOfV0130DeletesTheCopyOfAMemberThatReturns(t *testing.T) {
 			c.Cluster.Enabled, c.Cluster.SelfAddr = true, "http://"+c.NodeID+".test"
 			c.Cluster.Members, c.Cluster.PeerSecret = []string{"one=http://one.test", "two=http://two.test"}, []string{fixture.RegionsSecret}
 		}
-		two := s.Fleet.NewNode("two")
+		two := s.NewNode("two")
 		tombstonesOfV0130.restore(t, two, path.Base(t.Name()))
 		two.Configure(inCluster)
 		two.Start()

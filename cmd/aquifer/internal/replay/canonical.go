@@ -24,7 +24,7 @@ func CanonicalKeyOf(method, url, contentType string, body []byte) Key {
 		return KeyOf(method, url, contentType, body)
 	}
 	members, err := readMembers(d)
-	if _, end := d.ReadToken(); err != nil || end != io.EOF { //nolint:errorlint // a wrapped EOF is a truncated value
+	if _, end := d.ReadToken(); err != nil || end != io.EOF { // a wrapped EOF is a truncated value
 		return KeyOf(method, url, contentType, body)
 	}
 	endpoint, _, _ := strings.Cut(url, "?")

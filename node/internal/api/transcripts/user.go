@@ -210,9 +210,10 @@ func (rd *Reader) inRegion(ctx context.Context, q userRequest) (done userRequest
 		}
 		for _, s := range page.Sessions {
 			s.UserID = cmp.Or(s.UserID, sitesession.AddressOf(s.SessionID).User) // v0.12.0 lists only the ID
-			if s.UserID == "" {
+			switch s.UserID {
+			case "":
 				done.Unattributed++
-			} else if s.UserID == q.User {
+			case q.User:
 				rd.addSession(ctx, q, s, &done)
 			}
 		}

@@ -44,10 +44,8 @@ const (
 )
 
 // webhookStates is in the order of the stored numbers.
-func webhookStates() [6]job.WebhookState {
-	return [...]job.WebhookState{
-		job.WebhookNone, job.WebhookPending, job.WebhookDelivered, job.WebhookSkipped, job.WebhookRejected, job.WebhookFailed,
-	}
+var webhookStates = [...]job.WebhookState{
+	job.WebhookNone, job.WebhookPending, job.WebhookDelivered, job.WebhookSkipped, job.WebhookRejected, job.WebhookFailed,
 }
 
 // AppendDigest appends the digest of an ended job to b, which must be empty.
@@ -119,14 +117,13 @@ func start(text string, limit int) string { return text[:min(len(text), limit)] 
 
 // WithWebhook changes the state of the webhook in place, and returns d.
 func (d Digest) WithWebhook(state job.WebhookState) Digest {
-	states := webhookStates()
-	d[atWebhook] = byte(max(slices.Index(states[:], state), 0))
+	d[atWebhook] = byte(max(slices.Index(webhookStates[:], state), 0))
 	return d
 }
 
 // Valid reports whether the other methods can read d.
 func (d Digest) Valid() bool {
-	return len(d) >= atText && len(d) >= atText+int(d[atReasonLen]) && int(d[atWebhook]) < len(webhookStates())
+	return len(d) >= atText && len(d) >= atText+int(d[atReasonLen]) && int(d[atWebhook]) < len(webhookStates)
 }
 
 // Decode returns the digest of the job with the given ID.
@@ -140,7 +137,7 @@ func (d Digest) Decode(id job.ID) store.Digest {
 }
 
 func (d Digest) time(i int) int64          { return int64(binary.BigEndian.Uint64(d[atTimes+8*i:])) }
-func (d Digest) webhook() job.WebhookState { return webhookStates()[d[atWebhook]] }
+func (d Digest) webhook() job.WebhookState { return webhookStates[d[atWebhook]] }
 func (d Digest) latestStatus() int         { return int(binary.BigEndian.Uint16(d[atStatus:])) }
 
 func (d Digest) status() job.Status {
