@@ -29,7 +29,7 @@ func TestVerdicts(t *testing.T) {
 		{routed: outcome{errors: []string{"no credit", "429"}}, rejection: noCredit, want: `error lacks "no credit": "429"`},
 		{routed: outcome{errors: []string{"no credit"}, lastError: 16 * s}, rejection: noCredit, want: "an error took 16.0 s", timed: true},
 	} {
-		row := comparison{group: group{calls: 2, latency: s, rejection: c.rejection}, direct: outcome{lastSuccess: s}, routed: c.routed}
+		row := comparison{calls: 2, latency: s, rejection: c.rejection, direct: outcome{lastSuccess: s}, routed: c.routed}
 		if got := strings.Join(row.faults(true), "; "); got != c.want {
 			t.Errorf("%+v: got %q, want %q", c.routed, got, c.want)
 		}
