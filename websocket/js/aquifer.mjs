@@ -1770,6 +1770,7 @@ function closeEvent({ code, reason, wasClean }) {
 /**
  * @param {string} type
  * @param {MessageEventInit} fields
+ * @returns {Event}
  */
 function messageEvent(type, fields) {
   return globalThis.MessageEvent ? new MessageEvent(type, fields) : Object.assign(new Event(type), fields);
