@@ -18,7 +18,7 @@ type redriveCommand struct {
 	Filter        filterFlags `embed:"" group:"Finished jobs, instead of an id:" set:"statuses=completed or failed"`
 	Header        []string    `sep:"none" help:"Header to set in the new jobs, such as a new Authorization. May be repeated." placeholder:"'NAME: VALUE'"`
 	WebhookHeader []string    `sep:"none" help:"Header to set in their webhooks. May be repeated." placeholder:"'NAME: VALUE'"`
-	Again         bool        `help:"With an id: run the job even if it was redriven before."`
+	Again         bool        `help:"With an id: run the job even if it was redriven before. With --webhook: allow completed jobs."`
 	WebhookOnly   bool        `help:"Send the webhooks again, and run no job. A filter needs --webhook."`
 	JSON          bool        `name:"json" help:"Print each new job's receipt as a line of JSON."`
 	nodeFlags
@@ -28,8 +28,8 @@ func (c *redriveCommand) Run(p *process, node *client.Client) (err error) {
 	if filtered := c.All || c.Filter.narrows(); filtered == (c.ID != nil) {
 		return fail(exitUsage, "give either a job id or a filter, such as --target or --all\nSee aquifer job redrive --help.")
 	}
-	if c.Again && (c.ID == nil || c.WebhookOnly) {
-		return fail(exitUsage, "--again needs a job id, and cannot be combined with a filter or --webhook-only")
+	if selects := c.ID != nil || c.Filter.Hook != ""; c.Again && (!selects || c.WebhookOnly) {
+		return fail(exitUsage, "--again needs a job id or --webhook, and cannot be combined with --webhook-only")
 	}
 	var changes client.HeaderChanges
 	if changes.Headers, err = parseHeaders(c.Header); err != nil {
@@ -61,14 +61,20 @@ func (c *redriveCommand) Run(p *process, node *client.Client) (err error) {
 
 func (c *redriveCommand) redriveMatching(p *process, node *client.Client, changes client.HeaderChanges) error {
 	q, err := c.Filter.query()
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
+	case len(changes.Headers) > 0 && q.Target == "":
+		return fail(exitUsage, "--header with a filter needs --target HOST, so that no other host gets the header")
+	case q.Webhook != "" && q.Status == job.Completed && !c.Again:
+		return fail(exitUsage, "--webhook with --status completed needs --webhook-only to send only the webhooks, "+
+			"or --again to run the completed jobs again")
+	case q.Webhook != "" && !c.Again:
+		_, _ = fmt.Fprintln(p.stderr, "note: this runs failed jobs again; --webhook-only sends only webhooks")
 	}
+	q.Again = c.Again
 	defer c.Filter.noteLeftOut(p.stderr, q)
 	defer noteOldest(p.stderr, q)
-	if q.Webhook.Owable() || q.Webhook == job.WebhookPending {
-		_, _ = fmt.Fprintln(p.stderr, "note: this runs jobs again; --webhook-only sends only their webhooks")
-	}
 	receipts := node.RedriveMatching(context.Background(), q, changes)
 	err = printAll(p.stderr, "job", "redriven", receipts, func(r client.Receipt) error { return c.print(p, r) })
 	if n := q.Totals.Kept; n > 0 {
@@ -122,7 +128,7 @@ func (*redriveCommand) examples() string {
   aquifer job redrive ID
   aquifer job redrive --target api.example.com --since 1h --fleet
   aquifer job redrive --user alice --reason 'upstream returned 5'
-  aquifer job redrive --response-status 401 --header 'Authorization: Bearer ...'
+  aquifer job redrive --target api.example.com --response-status 401 --header 'Authorization: Bearer ...'
   aquifer job redrive --webhook-only --webhook rejected --receiver app.example.com
 
 The ids of the new jobs are written to standard output. A job is redriven once, and a filter skips

@@ -42,6 +42,8 @@ type Query struct {
 	Scope string
 	// All confirms that CancelMatching or DeleteMatching may select every job. Without it, the node rejects such a query.
 	All bool
+	// Again confirms that RedriveMatching may run completed jobs that it selects by Webhook.
+	Again bool
 	// Receiver is the host[:port] of the webhook URL.
 	Receiver string
 	// LeftOut, unless it is nil, is set to the nodes and regions outside the scope. A region's name follows the word "region".
@@ -136,10 +138,13 @@ func (c *Client) CancelMatchingFunc(ctx context.Context, q Query, queued func(we
 
 // RedriveMatching redrives the finished jobs that match q as the caller iterates, and yields the receipts of the new jobs. Without
 // Status and ResponseStatus it selects failed jobs. It skips jobs that have been redriven before, reruns that have worked, and
-// cancelled jobs unless Reason selects them. Errors are as for CancelMatching.
+// cancelled jobs unless Reason selects them. changes.Headers needs q.Target. Errors are as for CancelMatching.
 func (c *Client) RedriveMatching(ctx context.Context, q Query, changes HeaderChanges) iter.Seq2[Receipt, error] {
 	q.Scope = cmp.Or(q.Scope, ScopeRegion) // the default of v0.12.0 is ScopeNode
 	redrive := request{method: http.MethodPost, path: "/jobs/redrive", query: q.params(), body: changes.body()}
+	if q.Again {
+		redrive.query.Set("again", "true")
+	}
 	return paginate(ctx, c, redrive, q, func(p page) []Receipt { return p.Redriven })
 }
 

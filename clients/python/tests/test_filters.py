@@ -34,7 +34,10 @@ def test_redrive_replaces_a_header(client: aquifer.Client, job: aquifer.Submissi
     target.replies.append(Reply(status=401))
     job["headers"] = {"X-Version": "1"}
     old = client.wait(client.submit(**job)["job_id"])["job_id"]
-    (new,) = client.redrive_jobs(user_id=job["user_id"], response_status=401, headers={"X-Version": "2"})
+    user, host = job["user_id"], job["url"].split("/")[2]
+    with pytest.raises(aquifer.APIError, match="again needs webhook"):
+        client.redrive_jobs(user_id=user, again=True)
+    (new,) = client.redrive_jobs(user_id=user, target=host, response_status=401, headers={"X-Version": "2"})
     assert (new["redrive_of"], client.wait(new["job_id"])["headers"]) == (old, {"X-Version": "2"})
     assert client.redrive(old)["job_id"] == new["job_id"]
     third = client.redrive(old, headers={"X-Version": "3"}, again=True)

@@ -153,8 +153,15 @@ export class Client {
     return ids;
   }
 
-  /** Redrives each matching job once. A filter without `status` and `response_status` selects failed jobs. */
-  async redriveJobs(filter: JobFilter, changes?: HeaderChanges, options: CallOptions = {}): Promise<Receipt[]> {
+  /**
+   * Redrives each matching job once. A filter without `status` and `response_status` selects failed jobs.
+   * New `headers` need `target`. A filter with `webhook` runs completed jobs only with `again`.
+   */
+  async redriveJobs(
+    filter: JobFilter & { again?: true },
+    changes?: HeaderChanges,
+    options: CallOptions = {},
+  ): Promise<Receipt[]> {
     const receipts: Receipt[] = [];
     for await (const page of this.#pages("POST", "/jobs/redrive", filter, options, changes)) {
       receipts.push(...(page.redriven ?? []));

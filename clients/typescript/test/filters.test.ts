@@ -43,7 +43,8 @@ test("a redrive replaces a header", async () => {
   (await target.next()).response.writeHead(401).end();
   await client.wait(job_id);
 
-  const [receipt] = await client.redriveJobs({ user_id, response_status: 401 }, { headers: { Authorization: "new" } });
+  const filter = { user_id, target: new URL(target.job().url ?? "").host, response_status: 401 };
+  const [receipt] = await client.redriveJobs(filter, { headers: { Authorization: "new" } });
   assert.equal(receipt?.redrive_of, job_id);
   const { request, response } = await target.next();
   response.end();

@@ -179,6 +179,9 @@ func (h *handler) changeInRegion(r *http.Request, c change, region, cursor strin
 	if user := c.filter.query.UserID; user != "" { // it may come from the token
 		params.Set("user_id", user)
 	}
+	if status := c.filter.query.Status; c.empty.Redriven != nil && status != "" { // v0.13.0 has another default
+		params.Set("status", string(status))
+	}
 	call := exchange.Call{Method: r.Method, Path: r.URL.Path + "?" + params.Encode(), Header: auth.Confinement(r), Body: c.body}
 	err = exchange.Regions{Router: h.Regions}.Do(r.Context(), region, call, func(resp *http.Response) error {
 		o = jobOutcome{resp.StatusCode, &bufferedResponse{header: http.Header{"Content-Type": {"application/json"}}}}

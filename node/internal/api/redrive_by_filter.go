@@ -27,6 +27,10 @@ func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
+	if len(d.changes.Headers) > 0 && filter.query.Target == "" {
+		return h.fail(w, r, fault.New(fault.Invalid,
+			"target must name one host, so that no other gets the new headers, got none"))
+	}
 	serve := func(w http.ResponseWriter, r *http.Request, f jobFilter) int { return h.redrivePage(w, r, f, d) }
 	return h.applyChange(w, r, change{filter: filter, body: d.raw, empty: changePage{Redriven: []receipt{}}, serve: serve})
 }
@@ -144,17 +148,31 @@ func (h *handler) toRedrive(ctx context.Context, page selection) iter.Seq2[job.I
 	}
 }
 
-// redriveFilterOf reads the filter from the query string. Without status and response_status, it selects only failed jobs.
+// redriveFilterOf reads the filter from the query string. Without status and response_status, it selects only failed
+// jobs. So does a filter with a webhook state, unless it has again, because its sender probably wants a redelivery.
 func (h *handler) redriveFilterOf(r *http.Request) (jobFilter, error) {
-	params, err := paramsOf(r.URL.RawQuery, filterParams()...)
+	params, err := paramsOf(r.URL.RawQuery, append(filterParams(), "again")...)
+	if err != nil {
+		return jobFilter{}, err
+	}
+	again, err := flagParam(params, "again")
+	status, sparesCompleted := job.Status(params.Get("status")), params.Has("webhook") && !again
 	switch {
 	case err != nil:
 		return jobFilter{}, err
-	case params.Get("status") == string(job.Queued):
+	case again && !params.Has("webhook"):
+		return jobFilter{}, fault.New(fault.Invalid,
+			"again needs webhook in a filter, because a filter never redrives a job twice, got no webhook")
+	case status == job.Queued:
 		return jobFilter{}, fault.New(fault.Invalid, `status must be completed or failed, because only finished jobs can be redriven, got "queued"`)
-	case !params.Has("status") && !params.Has("response_status"):
+	case status == job.Completed && sparesCompleted:
+		return jobFilter{}, fault.New(fault.Invalid, "again must be true to run completed jobs again by the state of "+
+			"their webhooks, got webhook=%.64q without it; POST /webhooks/redrive sends only the webhooks",
+			params.Get("webhook"))
+	case status == "" && (sparesCompleted || !params.Has("response_status")):
 		params.Set("status", string(job.Failed))
 	}
+	params.Del("again") // the other members get params for a list
 	if !params.Has("redrivable") {
 		params.Set("redrivable", "true")
 	}

@@ -51,6 +51,7 @@ func cancelMatching(s *fixture.Stage, q client.Query) []string {
 func redriveMatching(s *fixture.Stage, q client.Query, authorization string) []client.Receipt {
 	s.T.Helper()
 	changes := client.HeaderChanges{Headers: map[string]string{"authorization": authorization}}
+	q.Target = s.Target.URL("/")
 	receipts, err := untilFailure(s.Node.Client().RedriveMatching(s.T.Context(), q, changes))
 	if err != nil {
 		s.T.Fatalf("redrive: %v", err)
@@ -250,4 +251,36 @@ func TestRedriveCannotGiveARouteCallTheBackendsKeys(t *testing.T) {
 			t.Errorf("a new API key: %+v, %v", got, err)
 		}
 	}, fixture.Route(0))
+}
+
+func TestRedriveByFilterWithHeadersNeedsATarget(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		acceptOnly(s.Target, "fresh")
+		s.Ended(s.Submit(withStaleKey))
+		const body = `{"headers": {"Authorization": "fresh"}}`
+		status, text := s.Ask(http.MethodPost, "/jobs/redrive?response_status=401", body)
+		if status != http.StatusBadRequest || !strings.Contains(text, "target must") {
+			t.Errorf("got %d %s", status, text)
+		}
+		s.Node.WaitIdle()
+		s.WantTargetRequests(1)
+	})
+}
+
+func TestRedriveByWebhookStateRunsCompletedJobsOnlyWithAgain(t *testing.T) {
+	fixture.Pair(t, func(t *testing.T, r *fixture.Cluster, tenant string) {
+		r.Settled(r.Submit(fixture.User(r.TenantOf(r.Nodes[1]))))
+		for _, step := range []struct{ query, want string }{
+			{"webhook=delivered&status=completed", "again must be true"},
+			{"webhook=delivered&response_status=200", `"redriven":[]`},
+			{"status=completed&again=true", "again needs webhook"},
+			{"webhook=delivered&status=completed&again=true", "redrive_of"},
+		} {
+			if status, text := r.Ask(http.MethodPost, "/jobs/redrive?"+step.query, ""); !strings.Contains(text, step.want) {
+				t.Errorf("%s got %d %s, want %s", step.query, status, text, step.want)
+			}
+		}
+		r.Idle()
+		r.WantTargetRequests(2)
+	})
 }

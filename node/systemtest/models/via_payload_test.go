@@ -138,7 +138,7 @@ func TestFailedCallKeepsNoCredentialsAndItsRedriveBringsThem(t *testing.T) {
 			t.Errorf("the filter has redriven a call without its credentials: %s", got)
 		}
 		s.Node.WaitIdle()
-		send("/jobs/redrive", `{"headers":{"authorization":"Bearer NEW","Cookie":"id=NEW"}}`).Want(t, 200, inHeaders)
+		send("/jobs/redrive?target="+s.Target.URL("/"), `{"headers":{"authorization":"Bearer NEW","Cookie":"id=NEW"}}`).Want(t, 200, inHeaders)
 		s.Node.WaitIdle()
 		send("/jobs/"+inQuery+"/redrive", `{"headers":{"X-Goog-Api-Key":"NEW"}}`).Want(t, 201, "")
 		s.Node.WaitIdle()

@@ -84,8 +84,9 @@ class API:
         params = {**where, "all": "true"} if every_job else where
         return Pages(self._filtered("DELETE", "/jobs", params), "deleted", self.patience)
 
-    def redrive_jobs(self, where: JobFilter, headers: Headers, webhook_headers: Headers) -> Pages[Receipt]:
-        request = self._filtered("POST", "/jobs/redrive", where, _header_changes(headers, webhook_headers))
+    def redrive_jobs(self, where: JobFilter, headers: Headers, webhook_headers: Headers, again: bool) -> Pages[Receipt]:
+        params = {**where, "again": "true"} if again else where
+        request = self._filtered("POST", "/jobs/redrive", params, _header_changes(headers, webhook_headers))
         return Pages(request, "redriven", self.patience)
 
     def _filtered(self, method: str, path: str, where: Mapping[str, object], body: object = None) -> httpx2.Request:

@@ -98,10 +98,18 @@ class Client:
         return list(paginate(self._sender, self._api.delete_jobs(where, all)))
 
     def redrive_jobs(
-        self, *, headers: Headers = None, webhook_headers: Headers = None, **where: Unpack[JobFilter]
+        self,
+        *,
+        headers: Headers = None,
+        webhook_headers: Headers = None,
+        again: bool = False,
+        **where: Unpack[JobFilter],
     ) -> list[Receipt]:
-        """Redrive each matching job once. A filter without status and response_status selects failed jobs."""
-        return list(paginate(self._sender, self._api.redrive_jobs(where, headers, webhook_headers)))
+        """Redrive each matching job once. A filter without status and response_status selects failed jobs.
+
+        headers needs target. A filter with webhook runs completed jobs only if again is true.
+        """
+        return list(paginate(self._sender, self._api.redrive_jobs(where, headers, webhook_headers, again)))
 
     def wait(self, job_id: str, *, timeout: float | None = None) -> Job:
         """Return a job once it has completed or failed. After timeout seconds, raise TimeoutError; the job goes on.
@@ -243,10 +251,16 @@ class AsyncClient:
         return [job_id async for job_id in apaginate(self._sender, self._api.delete_jobs(where, all))]
 
     async def redrive_jobs(
-        self, *, headers: Headers = None, webhook_headers: Headers = None, **where: Unpack[JobFilter]
+        self,
+        *,
+        headers: Headers = None,
+        webhook_headers: Headers = None,
+        again: bool = False,
+        **where: Unpack[JobFilter],
     ) -> list[Receipt]:
         """See Client.redrive_jobs."""
-        return [r async for r in apaginate(self._sender, self._api.redrive_jobs(where, headers, webhook_headers))]
+        pages = self._api.redrive_jobs(where, headers, webhook_headers, again)
+        return [r async for r in apaginate(self._sender, pages)]
 
     async def wait(self, job_id: str, *, timeout: float | None = None) -> Job:
         """See Client.wait."""

@@ -75,7 +75,7 @@ func TestRedriveInTheFleetRunsEachJobOnceWithItsNewHeader(t *testing.T) {
 					}
 				}
 				w.target.Reply(nodetest.Text("done"))
-				q := client.Query{ResponseStatus: "401", Scope: client.ScopeFleet, PageSize: 3}
+				q := client.Query{Target: w.target.URL("/"), ResponseStatus: "401", Scope: client.ScopeFleet, PageSize: 3}
 				changes := client.HeaderChanges{Headers: map[string]string{"Authorization": "new"}}
 				for _, want := range []int{len(ids), 0} {
 					if got, skipped := collect(t, w.ord[0].Client().RedriveMatching(t.Context(), q, changes)); len(got) != want || skipped != nil {

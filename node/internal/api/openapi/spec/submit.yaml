@@ -32,6 +32,7 @@ paths:
       summary: Redrive the finished jobs that match a filter
       description: >-
         Without `status` and `response_status`, the filter selects failed jobs. It always implies `redrivable`.
+        A body with `headers` needs `target`.
         It skips a route's call whose credentials were not stored, unless `headers` has them.
         Without `user_id`, the request needs an admin token or a user token.
       parameters:
@@ -47,6 +48,10 @@ paths:
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
+        - name: again
+          in: query
+          description: Lets a filter with `webhook` select completed jobs. It needs `webhook`, and redrives no job twice.
+          schema: {type: string, enum: ["true"]}
         - {$ref: "#/components/parameters/Scope"}
         - {$ref: "#/components/parameters/Cursor"}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 200}}

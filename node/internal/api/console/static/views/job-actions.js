@@ -33,9 +33,11 @@ function actionsFor(parameters) {
   const { status, webhook, reason, receiver } = filterOf(parameters);
   if (Number(parameters.min_seconds) > 0) return [];
   const finishedOnly = reason || (status && status !== "queued") || (webhook && webhook !== "none");
+  const onlyRedelivers = webhook && status === "completed"; // a job that has worked must not run for its webhook
   return [
     !finishedOnly && cancel,
-    status !== "queued" && [...webhookListActions(webhook, receiver), redrive(status ?? "failed", reason)],
+    status !== "queued" && webhookListActions(webhook, receiver),
+    status !== "queued" && !onlyRedelivers && redrive(status ?? "failed", reason),
   ].flat().filter(Boolean);
 }
 
