@@ -78,6 +78,8 @@ func (w *intakeWiring) newIntake(meter *inbound.Meter) *intake.Intake {
 	}
 	if w.cfg.claimsKeys() {
 		c.Region = idempotency.Claims{Shared: w.storage.shared, DirectTimeout: w.cfg.Proxy.DirectTimeout()}
+	} else if w.storage.shared != nil {
+		c.Reran = w.storage.shared.Stored // Valkey has the original's result
 	}
 	if w.storage.replicator != nil {
 		c.Copies = w.storage.replicator

@@ -51,6 +51,9 @@ func TestKillGapsAreAllThereAre(t *testing.T) {
 	for _, g := range gaps() {
 		known[g.point] = true
 	}
+	for _, k := range redriveKinds() {
+		known[k.point] = true
+	}
 	for _, p := range crashpoint.Points() {
 		if !known[p] {
 			t.Errorf("no test covers crash point %s", p)

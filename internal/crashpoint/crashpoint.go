@@ -15,7 +15,11 @@ const (
 	Recorded  Point = "recorded"  // the result is recorded but not yet published
 	Delivered Point = "delivered" // the webhook receiver has the result, but the delivery is not yet recorded
 	Settled   Point = "settled"   // the delivery is recorded
+	Redriven  Point = "redriven"  // a rerun is durable but not yet acknowledged to the client
+	Requeued  Point = "requeued"  // a redelivery is durable but not yet acknowledged to the client
 )
 
 // Points lists every point.
-func Points() []Point { return []Point{Stored, Begun, Answered, Recorded, Delivered, Settled} }
+func Points() []Point {
+	return []Point{Stored, Begun, Answered, Recorded, Delivered, Settled, Redriven, Requeued}
+}

@@ -23,15 +23,16 @@ func (h History) Extend(j *Job, s State) State {
 		keep = h.Failed
 	}
 	if h.Key > 0 && j.keepsKeyForRepeats(s) {
-		s.KeyUntil = j.CreatedAt + h.Key.Milliseconds()
+		s.KeyUntil = cmp.Or(j.Inherited.From, j.CreatedAt) + h.Key.Milliseconds()
 	}
+	s.KeyUntil = max(s.KeyUntil, j.Inherited.Until)
 	return s.keptUntil(s.ExpiresAt, s.EndedAt+keep.Milliseconds())
 }
 
 // keepsKeyForRepeats is false for a model call whose response cannot be replayed. A repeat would only get an error.
 func (j *Job) keepsKeyForRepeats(s State) bool {
 	r := &j.Request
-	if !s.Succeeded() || r.Scope != ScopeUser || !j.RedriveOf.IsZero() {
+	if !s.Succeeded() || r.Scope != ScopeUser || !j.HasKey() {
 		return false
 	}
 	return !r.Relayed || r.Call.IsPlain() || !s.Result.Truncated && !s.Result.Partial
@@ -45,16 +46,6 @@ func (h History) AfterFailedWebhook(j *Job, s State, at int64, minimum time.Dura
 		until = max(until, at+h.Failed.Milliseconds())
 	}
 	return s.keptUntil(max(s.MinExpiry(), at+minimum.Milliseconds()), until)
-}
-
-// Redriven returns the state of a finished job that the job with the given ID reruns. A redrive has no idempotency key,
-// so a job in the history holds its own again for a while. Otherwise a client's retry would run beside the redrive.
-func (s State) Redriven(as ID) State {
-	const hold = 30 * time.Minute
-	if s.RedrivenAs = as; s.HistoryFrom != 0 && !s.Succeeded() {
-		s.KeyUntil = as.Time().Add(hold).UnixMilli()
-	}
-	return s
 }
 
 // mayHaveHistory is false for a call without an idempotency key, and for the jobs that the node itself has created.

@@ -14,9 +14,12 @@ type Job struct {
 	// Deadline is when the job fails if it is still queued, in Unix ms. It is execute_before if the client set that, and otherwise
 	// the end of the retention period for queued jobs.
 	Deadline int64 `cbor:"4,keyasint"`
-	// RedriveOf is the ID of the finished job that this job reruns, or zero for a first run. A rerun does not own the idempotency
-	// key.
+	// RedriveOf is the ID of the finished job that this job reruns, or zero for a first run.
 	RedriveOf ID `cbor:"5,keyasint,omitzero"`
+	// Inherited is set for a rerun that takes over its original's idempotency key. Any other rerun has no key.
+	Inherited InheritedKey `cbor:"40,keyasint,omitzero"`
+	// Replaces is the latest job from which a new rerun may take the idempotency key. It is not stored.
+	Replaces ID `cbor:"-"`
 	// Shared puts the job in the target's shared queue instead of its tenant's own queue.
 	Shared bool `cbor:"6,keyasint,omitzero"`
 	// Moves counts the job's handoffs from one node to another.

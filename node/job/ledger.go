@@ -16,7 +16,7 @@ type LedgerEntry struct {
 	UserHash   string `cbor:"3,keyasint,omitempty"`
 	Status     Status `cbor:"4,keyasint"` // Completed or Failed
 	RecordedAt int64  `cbor:"5,keyasint"` // when the job ended, in Unix ms
-	// Rerun is set if the job was a redrive of a finished job. Such a job does not own the idempotency key.
+	// Rerun is set if the job was a redrive that did not take over the idempotency key.
 	Rerun bool `cbor:"6,keyasint,omitzero"`
 	// Payload is Request.Payload of the job in lower-case hexadecimal.
 	Payload string `cbor:"7,keyasint,omitempty"`
@@ -27,7 +27,7 @@ func NewLedgerEntry(j *Job, s State, sequence Order) LedgerEntry {
 	key, payload := j.Request.Key(), j.Request.Payload()
 	e := LedgerEntry{
 		Sequence: sequence, ID: j.ID, KeyHash: key.WireHash(), Status: s.Status, RecordedAt: s.EndedAt,
-		Rerun: !j.RedriveOf.IsZero(), Payload: hex.EncodeToString(payload[:]),
+		Rerun: !j.HasKey(), Payload: hex.EncodeToString(payload[:]),
 	}
 	if key.Scope == ScopeUser {
 		sum := sha256.Sum256([]byte(key.UserID))

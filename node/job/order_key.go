@@ -54,5 +54,8 @@ func (s Snapshot) MayBeRepeat() bool { return s.Job.OrderHeld && s.State.Tried =
 
 // GivesWayTo reports whether a job leaves its idempotency key to another job, so that one store can have both.
 func (s Snapshot) GivesWayTo(other Snapshot) bool {
+	if s.Job.InheritsKey() || other.Job.InheritsKey() { // a rerun is meant to run beside the other job
+		return s.Job.ID.before(other.Job.ID)
+	}
 	return s.MayBeRepeat() && (!other.MayBeRepeat() || other.Job.OrderSeq <= s.Job.OrderSeq)
 }

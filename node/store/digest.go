@@ -9,6 +9,9 @@ import (
 
 // Indexer is an optional interface of a Store that has a digest of each ended job, and applies job.Snapshot.KeyHold.
 // Only with such a store does a node keep jobs beyond their minimum retention.
+//
+// Such a store inserts a rerun in one write with State.RedrivenAs of its original. The rerun takes the idempotency key
+// if job.Job.HasKey says so, unless Holder.Excludes it.
 type Indexer interface {
 	Deleter
 	// Digests iterates over the ended jobs that have not expired, in ascending order of their IDs. It reads no job.

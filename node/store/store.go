@@ -91,7 +91,7 @@ type Store interface {
 type Jobs interface {
 	// Insert adds a job at the tail of its tenant queue. If another job has the same idempotency key, Insert changes nothing and
 	// returns that job as the Holder. Of concurrent calls with the same key, exactly one inserts. A job with RedriveOf set takes
-	// no key. Insert returns once the new job, or the existing holder, is as durable as d requires. On a full disk it returns
+	// no key, except in an Indexer. Insert returns once the new job, or the existing holder, is as durable as d requires. On a full disk it returns
 	// ErrFull immediately, while writes to accepted jobs continue for as long as possible.
 	Insert(ctx context.Context, j *job.Job, d Durability) (Inserted, error)
 	// InsertBegun is Insert for a job that can start immediately. It records the start of the first attempt in the same write. The
@@ -129,6 +129,14 @@ type Holder struct {
 
 // Blocks reports whether a request with the job's idempotency key and the given payload is a duplicate.
 func (h Holder) Blocks(payload job.PayloadHash) bool { return !h.OnlyRepeats || h.Payload == payload }
+
+// Excludes reports whether an Indexer must return h instead of inserting a job with the same idempotency key.
+func (h Holder) Excludes(j *job.Job) bool {
+	if j.InheritsKey() {
+		return !j.Supersedes(h.ID)
+	}
+	return !h.OnlyRepeats || h.Blocks(j.Request.Payload())
+}
 
 // Query selects jobs to list. Zero fields select everything.
 type Query struct {

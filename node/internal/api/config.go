@@ -32,8 +32,8 @@ import (
 type Intake interface {
 	Submit(ctx context.Context, s intake.Submission) (intake.Receipt, error)
 	Redrive(ctx context.Context, id job.ID) (intake.Receipt, error)
-	// RedriveEdited is Redrive with a request that edit has changed.
-	RedriveEdited(ctx context.Context, id job.ID, edit func(*job.Request) error) (intake.Receipt, error)
+	// RedriveEdited is Redrive with a request that edit has changed. With again, it returns no duplicate.
+	RedriveEdited(ctx context.Context, id job.ID, again bool, edit func(*job.Request) error) (intake.Receipt, error)
 }
 
 // Proxy makes direct attempts for clients that wait for the response. *proxy.Proxy implements it.

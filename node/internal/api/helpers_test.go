@@ -72,6 +72,10 @@ func newFake() *fake {
 func (f *fake) Submit(ctx context.Context, s intake.Submission) (intake.Receipt, error) {
 	return f.submit(ctx, s)
 }
+func (f *fake) RedriveEdited(ctx context.Context, id job.ID, _ bool, _ func(*job.Request) error) (intake.Receipt, error) {
+	return f.Redrive(ctx, id)
+}
+
 func (f *fake) Redrive(ctx context.Context, id job.ID) (intake.Receipt, error) {
 	return f.redrive(ctx, id)
 }

@@ -51,9 +51,14 @@ func (d redriveRequest) serve(h lookup, w http.ResponseWriter, r *http.Request) 
 	}
 	got, err := d.submit(r.Context(), h.Intake, id)
 	unlock()
-	if err != nil {
+	switch {
+	case err != nil:
 		setLoad(w.Header(), got.Load)
 		return h.forwardJobLookup(w, d.forPeer(r), id, err)
+	case got.Duplicate && r.URL.Query().Has(onlyOnce):
+		return h.fail(w, r, alreadyRedriven(id))
+	case got.Duplicate && !d.changes.Empty():
+		return d.repeat(h.handler, w, r, got.ID.String())
 	}
 	return h.accepted(w, r, got)
 }

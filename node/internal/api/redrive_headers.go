@@ -46,10 +46,10 @@ func (h *handler) readHeaderChanges(w http.ResponseWriter, r *http.Request) (red
 
 // submit creates the new job for a job of this node.
 func (d redriveRequest) submit(ctx context.Context, in Intake, id job.ID) (intake.Receipt, error) {
-	if d.changes.Empty() && d.confine == nil {
+	if d.changes.Empty() && d.confine == nil && !d.again {
 		return in.Redrive(ctx, id)
 	}
-	return in.RedriveEdited(ctx, id, func(q *job.Request) error {
+	return in.RedriveEdited(ctx, id, d.again, func(q *job.Request) error {
 		if err := checkRouteHeaders(id, q, d.changes.Headers); err != nil {
 			return err
 		}

@@ -116,12 +116,12 @@ func (h *handler) accepted(w http.ResponseWriter, r *http.Request, got intake.Re
 	body.Warnings = append(body.Warnings, warnings(header)...)
 	setWarnings(header, body.Warnings)
 	setDurability(header, got.Durability)
+	if !got.RedriveOf.IsZero() {
+		body.RedriveOf = got.RedriveOf.String()
+	}
 	if got.Duplicate {
 		h.Logger.LogAttrs(r.Context(), slog.LevelDebug, "duplicate idempotency key", slog.String("job_id", body.JobID))
 		return writeJSON(w, http.StatusOK, body)
-	}
-	if !got.RedriveOf.IsZero() {
-		body.RedriveOf = got.RedriveOf.String()
 	}
 	setLoad(header, got.Load)
 	h.Logger.LogAttrs(r.Context(), slog.LevelDebug, "job accepted", slog.String("job_id", body.JobID))

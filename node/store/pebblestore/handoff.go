@@ -242,7 +242,7 @@ func (s *Store) deleteOffered(ctx context.Context, peer string, work []store.Han
 	return s.endOffers(ctx, peer, work, func(c *change, h store.Handed) error {
 		var buf [64]byte
 		j, id := h.Job, h.Job.ID
-		// A redriven job has no key, and an imported job may have none.
+		// A rerun or an imported job may have no key.
 		r := removal{id: id, hash: j.Request.Key().Hash()}
 		if err := readHolder(s.get, &r); err != nil && !errors.Is(err, store.ErrCorrupt) {
 			return err

@@ -47,7 +47,7 @@ func (s *Store) judgeAll(ctx context.Context, work []store.Handed, owners *keyOw
 		case v != store.Adopted:
 		case adopted[h.Job.ID]:
 			v = store.Unsettled
-		case h.Job.RedriveOf.IsZero():
+		case h.Job.HasKey():
 			v, err = s.claimKey(ctx, h.Snapshot(), owners)
 		}
 		if err != nil {
@@ -153,10 +153,10 @@ func (s *Store) Adopt(ctx context.Context, work []store.Handed) ([]store.Adoptio
 	return list, nil
 }
 
-// keysOf returns the idempotency keys of the jobs. A redriven job has none.
+// keysOf returns the idempotency keys of the jobs.
 func keysOf(work []store.Handed) (keys []job.KeyHash) {
 	for _, h := range work {
-		if h.Job.RedriveOf.IsZero() {
+		if h.Job.HasKey() {
 			keys = append(keys, h.Job.Request.Key().Hash())
 		}
 	}

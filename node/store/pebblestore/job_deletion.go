@@ -23,7 +23,7 @@ type removal struct {
 	moves        int
 	bytes        int // size of the request body
 	hash         job.KeyHash
-	ownsKey      bool // the idempotency key maps to this job; false if a newer job took it, or for a redrive
+	ownsKey      bool // the idempotency key maps to this job; false if a newer job took it
 }
 
 // Delete deletes finished jobs before they expire. It implements store.Deleter.

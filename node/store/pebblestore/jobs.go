@@ -40,14 +40,17 @@ type start struct {
 func (s *Store) add(ctx context.Context, j *job.Job, at start, d store.Durability) (store.Inserted, error) {
 	var hash job.KeyHash
 	var former keyEntry
-	if indexesKey(j) {
+	keyed := indexesKey(j)
+	if keyed {
 		hash = j.Request.Key().Hash()
-		if err := s.keyLocks.lock(ctx, hash); err != nil {
-			return store.Inserted{}, s.wrapIfFull(err)
-		}
+	}
+	if err := s.lockInsert(ctx, j, hash); err != nil {
+		return store.Inserted{}, s.wrapIfFull(err)
+	}
+	if keyed {
 		var err error
-		if former, err = s.holder(ctx, hash); err != nil || former.held && former.Blocks(j.Request.Payload()) {
-			s.keyLocks.unlock(hash)
+		if former, err = s.holder(ctx, hash); err != nil || former.held && former.Excludes(j) {
+			s.unlockInsert(j, hash)
 			if err != nil {
 				return store.Inserted{}, err
 			}
@@ -63,6 +66,9 @@ func (s *Store) add(ctx context.Context, j *job.Job, at start, d store.Durabilit
 	if err != nil {
 		return store.Inserted{}, err
 	}
+	if err := s.markOriginal(ctx, c, j); err != nil {
+		return store.Inserted{}, s.abort(c, err)
+	}
 	got := s.effectiveDurability(j, d)
 	c.durable = got == store.Sync
 	if err := s.committer.submit(ctx, c); err != nil {
@@ -72,14 +78,14 @@ func (s *Store) add(ctx context.Context, j *job.Job, at start, d store.Durabilit
 	caller.Numbered(ctx)
 	entry.Order, err = s.await(ctx, c)
 	s.reclaimer.inserted.Store(true)
-	if err == nil && !former.ID.IsZero() {
+	if err == nil && !former.ID.IsZero() && former.ID != j.RedriveOf {
 		s.markRerun(ctx, former.ID, j.ID)
 	}
 	return store.Inserted{Entry: entry, Durability: got}, err
 }
 
 // indexesKey reports whether a new job enters the index of idempotency keys. No request can repeat the random key of an attached job.
-func indexesKey(j *job.Job) bool { return j.RedriveOf.IsZero() && !j.Request.Attached }
+func indexesKey(j *job.Job) bool { return j.HasKey() && !j.Request.Attached }
 
 // effectiveDurability returns the durability that the store provides to a caller that requests d. A restart
 // cancels a job that ends with its client, so a sync would protect nothing.
@@ -90,12 +96,12 @@ func (s *Store) effectiveDurability(j *job.Job, d store.Durability) store.Durabi
 	return store.Flush
 }
 
-// buildInsert builds the change that inserts a job. It takes over the caller's lock on the idempotency key.
+// buildInsert builds the change that inserts a job. It takes over the locks of lockInsert.
 func (s *Store) buildInsert(j *job.Job, entry job.Entry, hash job.KeyHash, at start) (*change, error) {
 	c := s.newChange()
 	keyed := indexesKey(j)
-	if keyed {
-		c.unlock = func() { s.keyLocks.unlock(hash) }
+	if keyed || !j.RedriveOf.IsZero() {
+		c.unlock = func() { s.unlockInsert(j, hash) }
 	}
 	if s.volume.full() {
 		return nil, s.abort(c, store.ErrFull)
@@ -219,7 +225,7 @@ func (s *Store) holder(ctx context.Context, key job.KeyHash) (keyEntry, error) {
 }
 
 // markRerun records that holder has taken the idempotency key of a job, if that makes it the job's redrive. It follows the
-// write of holder, because a mark without that job would hide a failure. As after a redrive, an error only loses the mark.
+// write of holder, because a mark without that job would hide a failure. An error only loses the mark.
 func (s *Store) markRerun(ctx context.Context, id, holder job.ID) {
 	_, _ = s.transition(context.WithoutCancel(ctx), id, func(c *change) (func(job.Order), error) {
 		now, err := s.snapshot(id)

@@ -61,7 +61,7 @@ func (db *database) judge(h store.Handed) (store.Verdict, error) {
 // claimKey reports whether an incoming job gets its idempotency key. Its verdict is Adopted or Taken. owners has the
 // jobs of the batch that get their keys and are not stored yet. It may be nil.
 func (db *database) claimKey(in job.Snapshot, owners map[job.KeyHash]job.Snapshot) (store.Verdict, bool, error) {
-	if !in.Job.RedriveOf.IsZero() {
+	if !in.Job.HasKey() {
 		return store.Adopted, false, nil
 	}
 	hash := in.Job.Request.Key().Hash()

@@ -51,7 +51,7 @@ func (s *Store) insert(ctx context.Context, r record, d store.Durability) (store
 		if err != nil {
 			return got, err
 		}
-		if holder, held := former.holder(); held && holder.Blocks(r.job.Request.Payload()) {
+		if holder, held := former.holder(); held && holder.Excludes(r.job) {
 			got.Holder = &holder
 			return got, nil
 		}
@@ -67,7 +67,10 @@ func (s *Store) insert(ctx context.Context, r record, d store.Durability) (store
 		if err := db.markRerun(former, r.job.ID); err != nil {
 			return got, err
 		}
-		return got, db.create(&r, r.job.RedriveOf.IsZero())
+		if err := db.markOriginal(r.job); err != nil {
+			return got, err
+		}
+		return got, db.create(&r, r.job.HasKey())
 	})
 	if err != nil {
 		return got, err
@@ -81,9 +84,9 @@ func (s *Store) insert(ctx context.Context, r record, d store.Durability) (store
 	return got, nil
 }
 
-// rival returns the latest job with j's idempotency key, or nil. A redrive takes no key and has no rival.
+// rival returns the latest job with j's idempotency key, or nil if there is none or j takes no key.
 func (db *database) rival(j *job.Job) (*record, error) {
-	if !j.RedriveOf.IsZero() {
+	if !j.HasKey() {
 		return nil, nil //nolint:nilnil // the key is not needed
 	}
 	r, err := db.findKey(j.Request.Key())
@@ -109,6 +112,24 @@ func (db *database) markRerun(r *record, holder job.ID) error {
 	}
 	r.State.RedrivenAs = holder
 	return db.save(r)
+}
+
+// markOriginal sets State.RedrivenAs in the original of a rerun.
+func (db *database) markOriginal(j *job.Job) error {
+	if j.RedriveOf.IsZero() {
+		return nil
+	}
+	original, err := db.load(j.RedriveOf)
+	switch {
+	case isMissing(err):
+		return nil // it has just expired or was deleted
+	case err != nil:
+		return err
+	case original.peer != "", !original.State.Phase().Ended():
+		return nil // such a job must not change
+	}
+	original.State.RedrivenAs = j.ID
+	return db.save(original)
 }
 
 // Find returns the job that has an idempotency key. It implements store.Jobs.

@@ -15,6 +15,8 @@ func historyTests() map[string]func(*harness) {
 	tests := map[string]func(*harness){
 		"History/a 2xx holds its key only for repeats":      keyIsHeldForRepeats,
 		"History/a new job reruns the failed one":           newJobRerunsFailedOne,
+		"History/a rerun takes the key and marks its job":   rerunTakesKey,
+		"History/a rerun takes the key when it is adopted":  adoptedRerunTakesKey,
 		"History/a redelivery does not renew a key":         redeliveryRenewsNoKey,
 		"History/the latest of imported jobs has their key": latestImportHasKey,
 		"History/a newer import takes a key that is held":   newerImportTakesHeldKey,
@@ -90,6 +92,31 @@ func newJobRerunsFailedOne(h *harness) {
 	h.reopen()
 	h.gone(rerun.ID)
 	h.equal(h.get(failed.ID).State.RedrivenAs, rerun.ID)
+}
+
+func rerunOf(original *work) func(*job.Job) {
+	return func(j *job.Job) {
+		j.RedriveOf, j.Replaces, j.Inherited = original.ID, original.ID, job.InheritedKey{From: original.CreatedAt}
+	}
+}
+
+func rerunTakesKey(h *harness) {
+	failed := h.endedWith(500, key("payment"))
+	rerun := h.add(key("payment"), rerunOf(failed))
+	h.reopen()
+	h.equal(h.duplicateOf(key("payment")), rerun.ID)
+	h.equal(h.duplicateOf(key("payment"), rerunOf(failed)), rerun.ID)
+	h.equal(h.get(failed.ID).State.RedrivenAs, rerun.ID)
+	keyless := h.add(key("payment"), redriveOf(failed.ID))
+	h.equal(h.get(failed.ID).State.RedrivenAs, keyless.ID)
+	h.equal(h.duplicateOf(key("payment")), rerun.ID)
+}
+
+func adoptedRerunTakesKey(h *harness) {
+	failed := h.endedWith(500, key("payment"))
+	rerun := store.NewHanded(job.Snapshot{Job: h.job(key("payment"), rerunOf(failed))}, nil)
+	h.equal(h.adopt(rerun), []store.Verdict{store.Adopted})
+	h.equal(h.duplicateOf(key("payment")), rerun.Job.ID)
 }
 
 func redeliveryRenewsNoKey(h *harness) {

@@ -138,9 +138,9 @@ func TestRedriveRunsTheJobAgain(t *testing.T) {
 		if len(a) != 1 || len(b) != 1 || a[0].ID == b[0].ID || a[0].ID == "" || a[0].Message.Body != "first" || b[0].Message.Body != "second" {
 			t.Errorf("deliveries %+v and %+v", a, b)
 		}
-		// The key still refers to the first run.
+		// The rerun has taken over the key.
 		dup, err := s.Node.Client().Submit(t.Context(), s.Submission(func(sub *client.Submission) { sub.IdempotentKey = "key-1" }))
-		if err != nil || dup.JobID != first {
+		if err != nil || dup.JobID != got.JobID {
 			t.Errorf("the key is that of %+v, %v", dup, err)
 		}
 	})

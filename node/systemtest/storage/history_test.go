@@ -87,23 +87,3 @@ func TestHistoryMakesRoomForNewJobs(t *testing.T) {
 		wantKept(s, 0, ids, "failed latest")
 	}, func(c *node.Config) { c.DBMaxBytes = limit })
 }
-
-func TestResubmissionRightAfterARedriveIsADuplicate(t *testing.T) {
-	fixture.OnBothStores(t, func(t *testing.T, s *fixture.Stage) {
-		payment := s.Submission(fixture.NoWebhook, func(sub *client.Submission) { sub.Method = "POST" })
-		s.Target.Reply(nodetest.Status(400))
-		first, _ := s.Node.Client().Submit(t.Context(), payment)
-		s.Ended(first.JobID)
-		stopFor(s, 3*time.Hour)
-		s.Target.Reply(nodetest.Status(200))
-		if _, err := s.Node.Client().Redrive(t.Context(), first.JobID); err != nil {
-			t.Fatal(err)
-		}
-		for _, duplicate := range []bool{true, false} {
-			if got, err := s.Node.Client().Submit(t.Context(), payment); err != nil || got.Duplicate != duplicate {
-				t.Errorf("got %+v, %v; want duplicate to be %t", got, err, duplicate)
-			}
-			<-time.After(30 * time.Minute)
-		}
-	})
-}

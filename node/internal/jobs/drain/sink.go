@@ -97,7 +97,7 @@ type keyEntry struct {
 }
 
 // write sets the keys of the batch. If two entries have the same key, the later one wins. Results are written first, because the
-// keys refer to them and the node may delete its own copies afterwards. Redriven jobs own no key and are skipped.
+// keys refer to them and the node may delete its own copies afterwards. It skips reruns without a key.
 func (r valkeySink) write(ctx context.Context, _ Event, batch []job.LedgerEntry) error {
 	batch = slices.DeleteFunc(slices.Clone(batch), func(e job.LedgerEntry) bool { return e.Rerun })
 	if len(batch) == 0 {

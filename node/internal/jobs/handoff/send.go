@@ -72,6 +72,8 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 	text, err := io.ReadAll(io.LimitReader(got.Body, maxResponseBytes))
 	lacksField := got.StatusCode == http.StatusBadRequest && bytes.Contains(text, []byte("unknown field"))
 	switch {
+	case lacksField && slices.ContainsFunc(work, inheritsKey):
+		return g.post(ctx, peer, path, withoutInheritedKeys(work))
 	case lacksField && slices.ContainsFunc(work, isHistory):
 		return nil, invalidBatch, errKeepsNoHistory
 	case lacksField && slices.ContainsFunc(work, hasOptionalField):
@@ -88,6 +90,18 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 		return nil, inDoubt, err
 	}
 	return text, responded, nil
+}
+
+func inheritsKey(h store.Handed) bool { return h.Job.InheritsKey() }
+
+// withoutInheritedKeys returns a batch for v0.13.0, whose reruns have no idempotency key.
+func withoutInheritedKeys(work []store.Handed) []store.Handed {
+	work = slices.Clone(work)
+	for i, h := range work {
+		work[i].Job = new(*h.Job)
+		work[i].Job.Inherited = job.InheritedKey{}
+	}
+	return work
 }
 
 // needsCheck reports whether a job may be a repeat that has yet to run. v0.12.0 would run it, and so must reject it.

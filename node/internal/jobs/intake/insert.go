@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -36,6 +37,9 @@ func (in *Intake) insert(ctx context.Context, held *job.Snapshot, d store.Durabi
 			return true
 		})
 	if stored = unsure == nil && done.Holder == nil; stored {
+		if !j.RedriveOf.IsZero() {
+			crashpoint.Reach(crashpoint.Redriven)
+		}
 		in.countAccepted(j)
 	}
 	return done, stored, err

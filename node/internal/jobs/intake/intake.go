@@ -99,10 +99,12 @@ type Config struct {
 	// ReserveOrder numbers a job that has an order key, and reports whether it must be parked. Its errors are faults. The Intake calls
 	// done once the job is stored or rejected. If ReserveOrder is nil, such jobs are rejected.
 	ReserveOrder func(ctx context.Context, j *job.Job) (parked bool, done func(stored bool), err error)
-	// Record is store.Transitions.Record. If it is nil, Redrive does not set State.RedrivenAs.
+	// Record is store.Transitions.Record. Redrive uses it to set State.RedrivenAs where no insert has. It may be nil.
 	Record func(ctx context.Context, id job.ID, next job.State) error
-	// Sync is store.Store.Sync. If it is nil, a power cut may lose State.RedrivenAs.
+	// Sync is store.Store.Sync. If it is nil, a power cut may lose what Record has written.
 	Sync func(ctx context.Context) error
+	// Reran is called for each stored rerun that has its original's key, if Region is nil. It may be nil.
+	Reran func(j *job.Job)
 	// Region is the shared idempotency store, which knows the keys of other nodes. If it is nil, only this node's keys are
 	// checked.
 	Region Region
@@ -174,6 +176,8 @@ type Submission struct {
 
 	// peerSilent is the fault of FindOnPeers if a peer may have the key. Valkey must then show that the key is free.
 	peerSilent error
+	// rerun is nil unless the submission is a redrive.
+	rerun *rerun
 }
 
 // Receipt is the result of a submission.
@@ -257,7 +261,7 @@ func (in *Intake) checkAndAccept(ctx context.Context, s Submission) (Receipt, er
 			return Receipt{}, err
 		}
 	}
-	got, err := in.accept(ctx, s, job.ID{})
+	got, err := in.accept(ctx, s)
 	rerouted := s.Reroutable && errors.Is(err, ErrNotDirect)
 	if rerouted && s.peerSilent != nil { // another region would run the peer's job again
 		err = s.peerSilent
@@ -285,13 +289,13 @@ func (in *Intake) admit(bytes int64, endsWithClient bool) error {
 }
 
 // accept stores and queues a new job.
-func (in *Intake) accept(ctx context.Context, s Submission, redriveOf job.ID) (Receipt, error) {
+func (in *Intake) accept(ctx context.Context, s Submission) (Receipt, error) {
 	ticket := bulk.TicketOf(ctx)
 	if err := ticket.Enter(bulk.Identify); err != nil {
 		return Receipt{}, err
 	}
 	bytes, stored := size(s.Request), false
-	if err := in.admit(bytes, s.Request.Attached && redriveOf.IsZero()); err != nil {
+	if err := in.admit(bytes, s.Request.Attached && s.rerun == nil); err != nil {
 		return Receipt{}, err
 	}
 	defer func() {
@@ -299,7 +303,7 @@ func (in *Intake) accept(ctx context.Context, s Submission, redriveOf job.ID) (R
 			in.Admission.Forgo(bytes)
 		}
 	}()
-	j, err := in.newJob(ctx, s, redriveOf)
+	j, err := in.newJob(ctx, s)
 	if err != nil {
 		return Receipt{}, err
 	}
@@ -364,7 +368,7 @@ func (in *Intake) acceptJob(ctx context.Context, s Submission, j *job.Job) (_ Re
 	}, true, nil
 }
 
-func (in *Intake) newJob(ctx context.Context, s Submission, redriveOf job.ID) (*job.Job, error) {
+func (in *Intake) newJob(ctx context.Context, s Submission) (*job.Job, error) {
 	now, r := time.Now(), *s.Request
 	if err := r.ResolveDelay(now); err != nil {
 		return nil, err
@@ -381,8 +385,12 @@ func (in *Intake) newJob(ctx context.Context, s Submission, redriveOf job.ID) (*
 	if in.Trace != nil {
 		trace = in.Trace(ctx)
 	}
-	return &job.Job{
-		ID: id, Request: r, CreatedAt: now.UnixMilli(), Deadline: deadline, RedriveOf: redriveOf, Trace: trace,
+	j := &job.Job{
+		ID: id, Request: r, CreatedAt: now.UnixMilli(), Deadline: deadline, Trace: trace,
 		Shared: in.Shared != nil && in.Shared(r.Target(), s.Isolate),
-	}, nil
+	}
+	if s.rerun != nil {
+		j.RedriveOf, j.Inherited, j.Replaces = s.rerun.of, s.rerun.key, s.rerun.replaces
+	}
+	return j, nil
 }

@@ -14,7 +14,7 @@ func (in *Intake) prepareInsert(ctx context.Context, s Submission, held *job.Sna
 	j, ticket := held.Job, bulk.TicketOf(ctx)
 	ticket.Leave(bulk.Admit)
 	var early *earlycopy.Copy
-	if in.Copies != nil && in.claims(j) {
+	if in.Copies != nil && in.claims(j) && s.rerun == nil { // a rerun's key is rarely free
 		if claim, ok := in.Region.ClaimFor(j); ok {
 			early = in.Copies.CopyEarly(ctx, held, claim)
 		}

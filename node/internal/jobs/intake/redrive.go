@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/crashpoint"
 	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -14,13 +15,17 @@ import (
 )
 
 // Redrive reruns a finished job as a new job with the same request. It returns the same faults as Submit, and also NotFound if
-// the job does not exist and Conflict if it is unfinished or lacks its body or credentials.
+// the job does not exist and Conflict if it is unfinished or lacks its body or credentials. If a later job has the
+// idempotency key and the same request, Redrive returns that job as a duplicate.
 func (in *Intake) Redrive(ctx context.Context, id job.ID) (Receipt, error) {
-	return in.RedriveEdited(ctx, id, func(*job.Request) error { return nil })
+	return in.RedriveEdited(ctx, id, false, func(*job.Request) error { return nil })
 }
 
 // RedriveEdited is Redrive with a request that edit has changed. edit gets a shallow copy, and its error is returned as it is.
-func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.Request) error) (Receipt, error) {
+// With again, it returns no duplicate.
+func (in *Intake) RedriveEdited(
+	ctx context.Context, id job.ID, again bool, edit func(*job.Request) error,
+) (Receipt, error) {
 	if err := in.checkDraining(); err != nil {
 		return Receipt{}, err
 	}
@@ -52,15 +57,7 @@ func (in *Intake) RedriveEdited(ctx context.Context, id job.ID, edit func(*job.R
 		}
 	}
 	request.BatchLine = nil // the batch keeps the first result
-	got, err := in.accept(ctx, Submission{Request: &request}, id)
-	if err == nil && in.Record != nil {
-		// The new job runs even if this write fails. The only effect is that a repeated redrive may rerun the old job once more.
-		_ = in.Record(context.WithoutCancel(ctx), id, old.State.Redriven(got.ID))
-		if in.Sync != nil && got.Durability != store.Flush { // the mark must last as long as the new job
-			_ = in.Sync(context.WithoutCancel(ctx))
-		}
-	}
-	return got, err
+	return in.submitRerun(ctx, old, &request, again)
 }
 
 // dropTimes removes the delay and the deadline of the original job. A redrive undoes a cancellation, so a cancelled job
@@ -154,6 +151,7 @@ func (in *Intake) requeueDelivery(ctx context.Context, j *job.Job) error {
 	if err != nil {
 		place.Cancel()
 	} else {
+		crashpoint.Reach(crashpoint.Requeued)
 		place.Push(entry, nil)
 	}
 	switch {

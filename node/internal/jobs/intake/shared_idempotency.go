@@ -38,9 +38,9 @@ type Remote struct {
 	Cancelled bool
 }
 
-// claims reports whether a job claims its idempotency key. A redriven job has none of its own, and that of an attached job is random.
+// claims reports whether a job claims its idempotency key. That of an attached job is random.
 func (in *Intake) claims(j *job.Job) bool {
-	return in.Region != nil && j.RedriveOf.IsZero() && !j.Request.Attached
+	return in.Region != nil && j.HasKey() && !j.Request.Attached
 }
 
 // claim claims a new job's key in the shared idempotency store. If the store cannot decide,
@@ -50,6 +50,9 @@ func (in *Intake) claim(ctx context.Context, s Submission, j *job.Job) (*Remote,
 		return nil, nil //nolint:nilnil // no other job has the key
 	}
 	found, err := in.Region.Claim(context.WithoutCancel(ctx), j) // the job is stored even if its client has left
+	if found != nil && j.Supersedes(found.ID) {
+		return nil, nil //nolint:nilnil // Region.Stored replaces the entry
+	}
 	if !errors.Is(err, ErrKeyUnknown) {
 		return found, err
 	}
@@ -65,6 +68,8 @@ func (in *Intake) claim(ctx context.Context, s Submission, j *job.Job) (*Remote,
 // key, because that job shares the claim.
 func (in *Intake) resolveClaim(ctx context.Context, j *job.Job, stored bool, err error) {
 	switch {
+	case stored && in.Reran != nil && j.InheritsKey():
+		in.Reran(j)
 	case !in.claims(j):
 	case stored && !j.Provisional(): // for a provisional job, Keep or Void decides later
 		in.Region.Stored(j)

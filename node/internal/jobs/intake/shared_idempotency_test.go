@@ -244,20 +244,17 @@ func TestClaimOfTwoCallers(t *testing.T) {
 	})
 }
 
-// A redriven job has the original job's key but does not claim it.
-func TestRedriveClaimsNothing(t *testing.T) {
+func TestRerunReplacesItsOriginalInTheSharedStore(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		there := &fakeSharedStore{}
 		r := newFixture(t, there.in)
 		id := r.accepted(request("u", "k")).ID
 		r.end(id, job.Completed, true)
-		there.told, there.claimed, there.found = nil, remoteJob(false), remoteJob(false)
-		if _, err := r.intake.Redrive(t.Context(), id); err != nil {
-			t.Error(err)
+		there.told, there.claimed = nil, &intake.Remote{ID: id, Status: job.Completed}
+		got, err := r.intake.Redrive(t.Context(), id)
+		if err != nil || got.Duplicate {
+			t.Errorf("got %+v, %v", got, err)
 		}
-		r.rejection = fault.New(fault.Overloaded, "no room")
-		_, err := r.intake.Redrive(t.Context(), id)
-		r.fails(err, fault.Overloaded)
-		there.expectCalls(t)
+		there.expectCalls(t, "claim k", "stored k")
 	})
 }

@@ -14,7 +14,7 @@ func (in *Intake) AcceptWeb(ctx context.Context, r *job.Request, record func(*jo
 		return nil, Load{}, err
 	}
 	s := Submission{Request: r, Isolate: true}
-	j, err := in.newJob(ctx, s, job.ID{})
+	j, err := in.newJob(ctx, s)
 	if err != nil {
 		return nil, Load{}, err
 	}

@@ -1,6 +1,7 @@
 package keylookup
 
 import (
+	"bytes"
 	"context"
 	"time"
 
@@ -16,6 +17,8 @@ type Found struct {
 	Cancelled bool            `json:"cancelled,omitempty"`
 	// OnlyRepeats is store.Holder.OnlyRepeats.
 	OnlyRepeats bool `json:"only_repeats,omitempty"`
+	// Rerun is job.Job.InheritsKey.
+	Rerun bool `json:"rerun,omitempty"`
 }
 
 // Describe returns nil for the zero Snapshot, and for a job that has freed its key or may still do so.
@@ -29,8 +32,19 @@ func Describe(s job.Snapshot) *Found {
 	}
 	return &Found{
 		ID: s.Job.ID, Status: s.State.Phase(), Payload: s.Job.Request.Payload(), Cancelled: s.State.Cancelled(),
-		OnlyRepeats: hold == job.KeyHeldForRepeats,
+		OnlyRepeats: hold == job.KeyHeldForRepeats, Rerun: s.Job.InheritsKey(),
 	}
+}
+
+// outranks reports whether f has the key, if another peer has reported other. other may be nil.
+func (f *Found) outranks(other *Found) bool {
+	switch {
+	case other == nil:
+		return true
+	case f.ID != other.ID && (f.Rerun || other.Rerun):
+		return bytes.Compare(f.ID[:], other.ID[:]) > 0 // a peer may still have a copy of the original
+	}
+	return f.Status.Ended() // a job that is being handed off has two copies
 }
 
 // Blocks reports whether a request with the job's key and the given payload is its duplicate. f may be nil.

@@ -197,7 +197,7 @@ type round struct {
 }
 
 func (r *round) merge(other round) {
-	if other.job != nil && (r.job == nil || other.job.Status.Ended()) { // a job that is being handed off has two copies
+	if other.job != nil && other.job.outranks(r.job) {
 		r.job, r.holder = other.job, other.holder
 	}
 	r.busy, r.leaving = r.busy || other.busy, r.leaving || other.leaving

@@ -90,7 +90,7 @@ func (c codec) encode(op string, h store.Handed, s stamp) (w write, err error) {
 		}
 		return w, nil
 	}
-	if j.RedriveOf.IsZero() && h.Snapshot().KeyHold(now) == job.KeyHeld {
+	if j.HasKey() && h.State.RedrivenAs.IsZero() && h.Snapshot().KeyHold(now) == job.KeyHeld {
 		hash := j.Request.Key().Hash()
 		w.key = hex.EncodeToString(hash[:16])
 	}

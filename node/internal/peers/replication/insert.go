@@ -92,7 +92,7 @@ func (r *Replicator) insert(
 		}
 	}()
 	if c.decides {
-		c.done.Wait()
+		r.awaitClaim(c, j)
 		if !c.duplicate.IsZero() {
 			return duplicateOf(r.holder(ctx, c.duplicate))
 		}
@@ -102,6 +102,9 @@ func (r *Replicator) insert(
 		}
 	}
 	got, err = local(d)
+	if !j.RedriveOf.IsZero() {
+		r.markChanged(j.RedriveOf) // the insert has set its RedrivenAs
+	}
 	switch c.done.Wait(); {
 	case err != nil:
 		r.withdraw(c, h)
@@ -114,6 +117,17 @@ func (r *Replicator) insert(
 		err = r.Ready() // a superseded process never runs the job
 	}
 	return got, err
+}
+
+// awaitClaim waits for the reply to opClaim. If the key belongs to a job that j supersedes, it sends the copy again to
+// take the key. That happens while the copy of a rerun's original is in another node's name.
+func (r *Replicator) awaitClaim(c *newCopy, j *job.Job) {
+	c.done.Wait()
+	if !c.duplicate.IsZero() && j.Supersedes(c.duplicate) {
+		c.op, c.outcome, c.duplicate = opAdd, "", job.ID{}
+		r.inserter.enqueue(c)
+		c.done.Wait()
+	}
 }
 
 // awaitDeletion waits until the updater has deleted the copy of a job that was not stored. The caller then releases the job's claim.
@@ -135,9 +149,9 @@ func (r *Replicator) beginInsert(ctx context.Context, h store.Handed, decides bo
 		unlock()
 		return nil, nil, err
 	}
-	if h.Job.RedriveOf.IsZero() { // a duplicate that has raced with the original must not get a copy
+	if h.Job.HasKey() { // a duplicate that has raced with the original must not get a copy
 		holder, err := r.cfg.Local.Find(ctx, key)
-		if !errors.Is(err, store.ErrNotFound) && (err != nil || holder.Blocks(h.Job.Request.Payload())) {
+		if !errors.Is(err, store.ErrNotFound) && (err != nil || holder.Excludes(h.Job)) {
 			unlock()
 			got, err := duplicateOf(holder, err)
 			return nil, got.Holder, err

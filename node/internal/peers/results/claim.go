@@ -178,15 +178,21 @@ return 0
 `
 
 // confirmScript writes the entry of a stored job if the key is free or claimed by the same node: one with the same instance
-// and the same tag, which is digits 13 to 18 of a job id. KEYS: entry. ARGV: job id, entry, TTL in ms, instance.
+// and the same tag, which is digits 13 to 18 of a job id. A rerun also replaces the entry of an earlier job.
+// KEYS: entry. ARGV: job id, entry, TTL in ms, instance, whether the job is a rerun.
 const confirmScript = `
 local text = redis.pcall('GET', KEYS[1])
 if text then
   if type(text) ~= 'string' then return 0 end
   local ok, entry = pcall(cjson.decode, text)
-  if not ok or type(entry) ~= 'table' or entry.job_id or type(entry.claim) ~= 'string' then return 0 end
-  if string.sub(entry.claim, 13, 18) ~= string.sub(ARGV[1], 13, 18) then return 0 end
-  if (entry.instance or '') ~= ARGV[4] then return 0 end
+  if not ok or type(entry) ~= 'table' then return 0 end
+  if entry.job_id then
+    if ARGV[5] ~= 'true' or tostring(entry.job_id) >= ARGV[1] then return 0 end
+  else
+    if type(entry.claim) ~= 'string' then return 0 end
+    if string.sub(entry.claim, 13, 18) ~= string.sub(ARGV[1], 13, 18) then return 0 end
+    if (entry.instance or '') ~= ARGV[4] then return 0 end
+  end
 end
 redis.call('SET', KEYS[1], ARGV[2], 'PX', ARGV[3])
 return 1

@@ -50,6 +50,9 @@ func (r *Region) mirrorsOf(c valkey.Client, list []record) (commands []valkey.Co
 		}
 	}
 	for _, rec := range list {
+		if mirror := mirrorOf(rec.outdated, r.cfg.ResultPrefix); mirror != "" {
+			eval(outdateScript, mirror, rec.stored, rec.outdated[len(mirror)+1:]) // see nameOf
+		}
 		entry, result := mirrorOf(rec.key, r.cfg.Prefix), mirrorOf(rec.resultKey, r.cfg.ResultPrefix)
 		switch {
 		case entry == "" && result == "":

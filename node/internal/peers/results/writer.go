@@ -42,6 +42,10 @@ type record struct {
 	// stored is the ID of an unfinished job. If it is set, the entry is written only over this node's claim or to a free key.
 	// Otherwise the entry is written unconditionally.
 	stored string
+	// rerun lets the entry of stored also replace that of an earlier job.
+	rerun bool
+	// outdated is the name of a result that is deleted if it belongs to an earlier job than stored, or empty.
+	outdated string
 	// promotion is the job's argument of promoteScript. It is set with stored if the key probably holds the job's claim.
 	promotion string
 	// resynced is the ID of a finished job that is being resynced. If it is set, the result does not replace an existing result of
@@ -53,7 +57,7 @@ type record struct {
 
 // weight returns the record's charge against the buffer's budgets.
 func (r record) weight() weight {
-	w := weight{claims: len(r.key) + len(r.entry) + len(r.promotion), results: len(r.resultKey) + len(r.result)}
+	w := weight{claims: len(r.key) + len(r.entry) + len(r.promotion) + len(r.outdated), results: len(r.resultKey) + len(r.result)}
 	if r.key == "" {
 		w.results += overhead
 	} else {
@@ -70,15 +74,19 @@ func (r record) size() int {
 // Stored records that this node has stored the job for a claimed key. It does not block. If the buffer is full, the record is
 // dropped, and Lost reports that later.
 func (r *Region) Stored(j *job.Job) {
-	if rec, ok := r.storedRecord(j); ok {
+	rec, ok := r.storedRecord(j)
+	if !ok {
+		return
+	}
+	if !rec.rerun {
 		payload := j.Request.Payload()
 		rec.promotion = rec.stored + hex.EncodeToString(payload[:]) + strconv.FormatInt(rec.ttl.Milliseconds(), 10)
-		r.write(rec)
 	}
+	r.write(rec)
 }
 
 // Ended records a finished job. If the response body in s is truncated, the caller may pass the complete body as payload. Otherwise
-// payload is nil. Ended does not block, and it ignores a redriven job, which owns no key. If the buffer is full, it drops the
+// payload is nil. Ended does not block, and it ignores a rerun without a key. If the buffer is full, it drops the
 // result first and then the key entry, and Lost reports either later.
 func (r *Region) Ended(s job.Snapshot, payload []byte) {
 	rec, ok := r.endedRecord(s, payload)
@@ -118,6 +126,8 @@ func (r *Region) recordOf(s job.Snapshot, err error) (record, bool) {
 		return r.voidRecord(s.Job)
 	case s.State.HistoryFrom != 0 && s.KeyHold(time.Now().UnixMilli()) != job.KeyHeld: // as after a late redelivery
 		return record{}, false
+	case !s.State.RedrivenAs.IsZero(): // the key has passed to that job
+		return record{}, false
 	case s.State.Phase().Ended():
 		rec, ok := r.endedRecord(s, nil)
 		rec.resynced = s.Job.ID
@@ -131,19 +141,21 @@ func (r *Region) recordOf(s job.Snapshot, err error) (record, bool) {
 
 // hasEntry reports whether a job's idempotency key gets an entry. No request can repeat the random key of an attached job.
 func (r *Region) hasEntry(j *job.Job) bool {
-	return r != nil && r.cfg.Claims && j.RedriveOf.IsZero() && !j.Request.Attached
+	return r != nil && r.cfg.Claims && j.HasKey() && !j.Request.Attached
 }
 
 // storedRecord returns the record for an unfinished job, or false if it needs none.
 func (r *Region) storedRecord(j *job.Job) (record, bool) {
-	if !r.hasEntry(j) {
-		return record{}, false
-	}
 	key := j.Request.Key()
-	left := min(time.Until(time.UnixMilli(j.Deadline)), maxTTL)
-	return record{
-		key: r.key(key), entry: marshal(r.entryOf(j, job.Queued)), stored: j.ID.String(), ttl: max(left, 0) + r.cfg.TTL,
-	}, true
+	rec := record{stored: j.ID.String(), rerun: j.InheritsKey()}
+	if r.hasEntry(j) {
+		left := min(time.Until(time.UnixMilli(j.Deadline)), maxTTL)
+		rec.key, rec.entry, rec.ttl = r.key(key), marshal(r.entryOf(j, job.Queued)), max(left, 0)+r.cfg.TTL
+	}
+	if rec.rerun && r != nil && r.cfg.Results {
+		rec.outdated = r.resultKey(key)
+	}
+	return rec, rec.key != "" || rec.outdated != ""
 }
 
 // voidRecord returns the record for a discarded job, or false if it needs none.
@@ -156,7 +168,7 @@ func (r *Region) voidRecord(j *job.Job) (record, bool) {
 
 // endedRecord returns the record for a finished job, or false if it needs none.
 func (r *Region) endedRecord(s job.Snapshot, payload []byte) (record, bool) {
-	if r == nil || !s.Job.RedriveOf.IsZero() {
+	if r == nil || !s.Job.HasKey() {
 		return record{}, false
 	}
 	key := s.Job.Request.Key()
@@ -246,10 +258,21 @@ func (r *Region) record(ctx context.Context, list []record) error {
 	return err
 }
 
+// outdateScript deletes the result of an earlier job, so that no client gets it while the job's rerun is unfinished.
+// KEYS: result. ARGV: the rerun's ID, and optionally the hash of the user whose result it must be.
+const outdateScript = `
+local ok, kept = pcall(cjson.decode, redis.pcall('GET', KEYS[1]))
+if not ok or type(kept) ~= 'table' or type(kept.job_id) ~= 'string' or kept.job_id >= ARGV[1] then return 0 end
+if ARGV[2] and kept.user ~= ARGV[2] then return 0 end
+return redis.call('DEL', KEYS[1])
+`
+
 func resultsOf(c valkey.Client, list []record) []valkey.Completed {
 	var commands []valkey.Completed
 	for _, rec := range list {
 		switch {
+		case rec.outdated != "":
+			commands = append(commands, c.B().Eval().Script(outdateScript).Numkeys(1).Key(rec.outdated).Arg(rec.stored).Build())
 		case rec.resultKey == "":
 		case rec.resynced.IsZero():
 			commands = append(commands, c.B().Set().Key(rec.resultKey).Value(rec.result).Px(rec.ttl).Build())
@@ -271,7 +294,8 @@ func (r *Region) entriesOf(c valkey.Client, list []record) []valkey.Completed {
 			commands = append(commands, c.B().Set().Key(rec.key).Value(rec.entry).Px(rec.ttl).Build())
 		default:
 			commands = append(commands, c.B().Eval().Script(confirmScript).Numkeys(1).Key(rec.key).
-				Arg(rec.stored, rec.entry, strconv.FormatInt(rec.ttl.Milliseconds(), 10), r.cfg.Instance).Build())
+				Arg(rec.stored, rec.entry, strconv.FormatInt(rec.ttl.Milliseconds(), 10), r.cfg.Instance).
+				Arg(strconv.FormatBool(rec.rerun)).Build())
 		}
 	}
 	return commands

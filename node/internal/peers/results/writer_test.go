@@ -248,3 +248,23 @@ func TestDocumentedPermissionsSuffice(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestRerunReplacesTheEntryAndTheResultOfItsOriginal(t *testing.T) {
+	t.Parallel()
+	s := valkeytest.Start(t)
+	n := start(t, config(s.URL(), "a"))
+	for _, user := range []string{"u", "with:colon"} { // the second has mirrors
+		original, rerun := n.job(user, "k"), n.job(user, "k")
+		rerun.ID[0] = original.ID[0] + 1
+		rerun.RedriveOf, rerun.Inherited = original.ID, job.InheritedKey{From: 1}
+		n.Ended(ended(original, "old"), nil)
+		waitForValue(t, s, resultKey(original), map[string]any{"body": "old"})
+		n.Stored(rerun)
+		waitForValue(t, s, entryKey(rerun), map[string]any{"job_id": rerun.ID.String(), "status": "queued"})
+		if got, err := (results.Reader{Region: n.Region}).Result(t.Context(), rerun.Request.Key()); err == nil {
+			t.Errorf("the result of an unfinished rerun is %s", got)
+		}
+		n.Ended(ended(rerun, "new"), nil)
+		waitForValue(t, s, resultKey(rerun), map[string]any{"job_id": rerun.ID.String(), "body": "new"})
+	}
+}

@@ -91,7 +91,7 @@ func AppendDigest(b []byte, s job.Snapshot) Digest {
 
 func keyUntil(s job.Snapshot) int64 {
 	switch {
-	case s.Job.Request.Attached || !s.Job.RedriveOf.IsZero():
+	case s.Job.Request.Attached || !s.Job.HasKey():
 		return 0
 	case s.State.KeyLapsed:
 		return s.State.KeyUntil

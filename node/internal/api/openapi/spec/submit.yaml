@@ -72,7 +72,7 @@ paths:
       tags: [jobs]
       summary: Run a finished job again as a new job
       description: >-
-        A job is redriven once. A repeat gets 409 if the rerun lacks the headers in its body, or has expired.
+        The new job takes over the idempotency key. A job is redriven once. A repeat gets 409 if the rerun lacks the headers in its body, or has expired.
         A route's call whose credentials were not stored gets 409, unless `headers` has them.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
@@ -83,7 +83,9 @@ paths:
       requestBody: {$ref: "#/components/requestBodies/HeaderChanges"}
       responses:
         "200":
-          description: The job has been redriven before. The receipt is that of its latest rerun, with `duplicate`.
+          description: >-
+            The job has been redriven before, or a later job has its idempotency key and the same request.
+            The receipt is that job's, with `duplicate`.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Receipt"}

@@ -93,7 +93,7 @@ function buttons(job) {
   };
   const redrive = {
     title: "Run this job again?",
-    text: [job.redriven_as && "The job has been redriven already, and each press runs it once more, even if its response is lost. ", "The node sends the same request as a new job.",
+    text: [job.redriven_as && "The job has been redriven already, and each press runs it once more, even if its response is lost. ", "The node sends the same request as a new job, which takes over the idempotency key.",
       job.batch_id && " Its batch keeps the first result, and does not get the new one."],
     submit: job.redriven_as ? "Redrive again" : "Redrive",
     action: async () => {
