@@ -90,6 +90,23 @@ func TestUsersJobLosesPublicOnlyOnlyAtV0120(t *testing.T) {
 	}
 }
 
+func TestRerunLosesItsKeyOnlyAtV0130(t *testing.T) {
+	for _, isOlder := range []bool{false, true} {
+		bubble(t, func(t *testing.T) {
+			w := newWorld(t, "a", "b")
+			a, j := w.nodes["a"], w.job("u")
+			j.RedriveOf, j.Inherited = job.ID{1}, job.InheritedKey{From: j.CreatedAt}
+			_, err := a.Insert(t.Context(), j, store.Default)
+			a.ok(err)
+			a.giver.Transport = olderPeer{w, func(h store.Handed) bool { return isOlder && h.Job.InheritsKey() }}
+			w.want(a.drain(time.Minute), handoff.Report{Handed: 1})
+			got, err := w.nodes["b"].Get(t.Context(), j.ID)
+			a.ok(err)
+			w.want(got.Job.InheritsKey(), !isOlder)
+		})
+	}
+}
+
 func TestHeldJobDoesNotMoveToAPeerThatCannotCheckIt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		w := newWorld(t, "a", "b")
