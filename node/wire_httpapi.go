@@ -18,8 +18,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/fleet"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/openapi"
-	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
@@ -69,9 +67,7 @@ func (w *apiWiring) build(context.Context) error {
 		Metrics: promhttp.HandlerFor(w.deps.Registry, promhttp.HandlerOpts{}),
 		Rules:   w.cfg.jobRules(), MaxBodyBytes: w.cfg.MaxBodyBytes, Memory: w.storage.gate, StreamLife: w.cfg.StreamMax(),
 		Logger: w.deps.Logger, Registerer: w.deps.Registry, KeyedResultBytes: w.cfg.keyedResultBytes(),
-		ResultBodies: &resultbody.Source{
-			Store: w.storage.local, Files: w.storage.bodies, Memory: dispatch.NewRoom(w.memoryLimit()/payloadMemoryDivisor, nil),
-		},
+		ResultBodies: w.storage.results,
 	}
 	if local, ok := w.storage.local.(store.Deleter); ok {
 		c.Delete = jobDeleter{local, w.storage, w.jobs}.delete

@@ -49,8 +49,8 @@ func (w *routeWiring) build(context.Context) error {
 		Payloads: w.jobs.payloads, Prompts: &w.models.prompts, Isolation: w.models.isolation, Users: w.limits.users, ReleaseBody: w.storage.gate.Release,
 		Queue: w.jobs.queue, Clients: w.jobs.clients, Pools: w.pool.registry, Hold: w.jobs.targets.Hold, MaxSockets: w.cfg.WebSocket.MaxClientConnections,
 		PortSockets: w.portSockets(), SocketMemory: w.routeSocketMemory(w.storage.gate), Sessions: w.sockets.siteSessions,
-		DividesSlots: w.jobs.targets.DividesSlots,
-		Logger:       w.deps.Logger, Registerer: w.deps.Registry,
+		DividesSlots: w.jobs.targets.DividesSlots, ResultBodies: w.storage.results,
+		Logger: w.deps.Logger, Registerer: w.deps.Registry,
 	}
 	cfg.Web = routes.WebConfig{Intake: in, Records: w.jobs.records, Worker: w.jobs.runner.Worker, Run: w.jobs.runner.RunWeb}
 	cfg.Web.Answers = answers.NewTable(answers.Config{

@@ -17,8 +17,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/diskstall"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/retention"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/admit"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
@@ -43,9 +45,10 @@ type storageParts struct {
 	history      job.History         // zero unless the store can make room
 	shared       *idempotency.Shared // nil without a shared idempotency store
 	gate         *admit.Gate
-	resultRoom   *resultroom.Guard // nil unless the store keeps whole results
-	bodies       *tempfile.Dir     // large responses, events and webhooks on their way
-	writesLag    atomic.Bool       // a write has lasted for about the limit on the sync lag
+	resultRoom   *resultroom.Guard  // nil unless the store keeps whole results
+	bodies       *tempfile.Dir      // large responses, events and webhooks on their way
+	results      *resultbody.Source // opens large results
+	writesLag    atomic.Bool        // a write has lasted for about the limit on the sync lag
 }
 
 // full reports whether the node rejects all new work for lack of memory or disk space, or because its disk has stalled.
@@ -87,6 +90,9 @@ func (w *storageWiring) build(ctx context.Context) (err error) {
 	w.addGate()
 	w.recovery = recovery.Policy{FailedTTL: w.cfg.FailedTTL(), History: w.history, Delivery: w.delivery}
 	w.addBodyFiles()
+	w.results = &resultbody.Source{
+		Store: w.local, Files: w.bodies, Memory: dispatch.NewRoom(w.memoryLimit()/payloadMemoryDivisor, nil),
+	}
 	if err := w.addReplication(); err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ func (j *Job) keepsKeyForRepeats(s State) bool {
 	if !s.Succeeded() || r.Scope != ScopeUser || !j.HasKey() {
 		return false
 	}
-	return !r.Relayed || r.Call.IsPlain() || !s.Result.Truncated && !s.Result.Partial
+	return !r.Relayed || r.Call.IsPlain() || s.Result.KeptWhole() || !s.Result.Truncated && !s.Result.Partial
 }
 
 // AfterFailedWebhook returns the state of a job whose webhook has failed or was rejected at the given time, in Unix ms.

@@ -4,10 +4,8 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -59,9 +57,8 @@ func (h lookup) response(w http.ResponseWriter, r *http.Request) int {
 	defer waiter.Leave()
 	resp, err := h.awaitResponse(r, waiter, id, int(attempt))
 	if err == nil {
+		defer resp.Payload.Close()
 		err = h.sendFrom(w, r, resp, offset, !waiter.State().InFlight)
-	} else if errors.Is(err, errGone) {
-		err = h.sendWholeResult(w, r, id, offset)
 	}
 	switch {
 	case err == nil:
@@ -103,10 +100,10 @@ func (h *handler) awaitResponse(r *http.Request, waiter *relay.Waiter, id job.ID
 			return state.Response, nil
 		case attempt != 0 && (attempt != s.State.Tried || !ended && !s.State.Open()):
 			return nil, otherAttempt(attempt, s.State.Tried)
-		case state.Lost:
+		case state.Lost && !ended:
 			return nil, errGone
 		case ended && !state.InFlight:
-			return storedResponse(s)
+			return h.storedResponse(ctx, s)
 		case time.Now().After(end):
 			return nil, &fault.Error{Kind: fault.Unavailable, Detail: "the job has no response yet; ask again", RetryAfter: time.Second}
 		case h.Draining() && !state.InFlight:
@@ -155,36 +152,15 @@ func otherAttempt(asked, latest int) error {
 	return fault.New(fault.Conflict, "the bytes of attempt %d are obsolete, because the job runs again; read from offset 0 without attempt", asked)
 }
 
-func storedResponse(s job.Snapshot) (*relay.Response, error) {
+func (h *handler) storedResponse(ctx context.Context, s job.Snapshot) (*relay.Response, error) {
 	if s.State.Result == nil {
 		return nil, &statusError{http.StatusBadGateway, "the job has ended without a whole response: " + s.State.Reason}
 	}
-	if resp := relay.Stored(s.State); resp != nil {
-		return resp, nil
+	resp, err := relay.Stored(ctx, h.ResultBodies, s)
+	if resp == nil && err == nil {
+		return nil, errGone
 	}
-	return nil, errGone
-}
-
-// sendWholeResult is sendFrom for a result that the store keeps apart from its job. It returns errGone if there is none.
-func (h *handler) sendWholeResult(w http.ResponseWriter, r *http.Request, id job.ID, offset int64) error {
-	s, err := h.Jobs.Get(r.Context(), id)
-	if err == nil {
-		err = mayRead(r, s)
-	}
-	if err != nil {
-		return err
-	}
-	s, body, err := h.ResultBodies.Open(r.Context(), s, math.MaxInt64)
-	if err != nil {
-		return err
-	}
-	defer body.Close()
-	resp := relay.Stored(s.State)
-	if body == nil || resp == nil {
-		return errGone
-	}
-	resp.Standing = io.NopCloser(body.Reader())
-	return h.sendFrom(w, r, resp, offset, true)
+	return resp, err
 }
 
 // sendFrom sends the decoded body of resp from offset on. After an error it has written nothing.

@@ -174,7 +174,7 @@ func writeViaResponse(w http.ResponseWriter, r *http.Request, got routes.Result)
 
 // writeResponse sends a target's response, and reports whether the client has got all of it.
 func writeResponse(w http.ResponseWriter, r *http.Request, resp *relay.Response) (delivered bool) {
-	if resp.Stream != nil || len(resp.Body) > maxUnsentBytes { // a small response saves the system call
+	if resp.Stream != nil || resp.Length() > maxUnsentBytes { // a small response saves the system call
 		socket.Of(r).BoundUnsent(maxUnsentBytes)
 	}
 	err := resp.Write(w, r, httpcopy.NewWriter(w, httpcopy.MaxPause))

@@ -33,6 +33,8 @@ type bodyReader struct {
 	files    *tempfile.Dir
 	// relayed is set if a client reads along, whose response must not pause for long.
 	relayed bool
+	// optional is set if a large body is not worth memory while it arrives. It is cut if the disk has no room.
+	optional bool
 
 	file      *tempfile.Body // the start of a large body, or nil
 	buf       []byte         // what follows the file
@@ -102,6 +104,8 @@ func (r *bodyReader) makeRoom(most int64) bool {
 		}
 	case r.spill():
 		return true
+	case r.optional:
+		return false
 	case !r.lease.tryTake(next) && !r.await(most): // with its largest size reserved, a body needs no second wait
 		return false
 	}

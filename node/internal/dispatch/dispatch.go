@@ -76,6 +76,8 @@ type Call struct {
 	// whole body is kept unless it exceeds Config.MaxResponseBytes.
 	KeepBytes int64
 	KeepWhole bool
+	// Replay adds the cases in which the whole body is kept only if the disk has room for it while it arrives.
+	Replay Replay
 	// Overflow, if not nil, gets what the body of a successful response has after KeepBytes, and must read all of it.
 	// Config.MaxResponseBytes then does not apply. A call with Overflow has no Sink.
 	Overflow func(ctx context.Context, rest io.Reader) error

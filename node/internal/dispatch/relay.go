@@ -15,6 +15,21 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
+// Replay says which relayed responses are kept whole, for a client that repeats its request.
+type Replay uint8
+
+// The values of Replay.
+const (
+	ReplayNone   Replay = iota
+	ReplayUnread        // a response whose client has left before its end
+	ReplayAll
+)
+
+// Replays reports whether a response that has ended is kept for a repeat.
+func (c *Call) Replays() bool {
+	return c.Replay == ReplayAll || c.Replay == ReplayUnread && !c.Sink.HasReader()
+}
+
 // relayable reports whether a response may be streamed to the client: it has a body, and its status and headers do not
 // signal overload. A 2xx never does.
 func relayable(resp *http.Response) bool {
@@ -30,7 +45,8 @@ func (d *Dispatcher) readRelayed(resp *http.Response, c *Call, kept *bodyReader,
 	stored := max(c.KeepBytes, sink.Window) // a response that is not streamed is relayed from o
 	limit := d.limit
 	exceedsLimit := limit >= 0 && max(resp.ContentLength, stored) > limit
-	if !c.KeepWhole || exceedsLimit {
+	kept.optional = !c.KeepWhole && c.Replay != ReplayNone
+	if !c.KeepWhole && !kept.optional || exceedsLimit {
 		limit = stored
 	}
 	body := resp.Body
@@ -46,6 +62,9 @@ func (d *Dispatcher) readRelayed(resp *http.Response, c *Call, kept *bodyReader,
 	}
 	if err != nil {
 		return err
+	}
+	if kept.optional && kept.size() > stored && !c.Replays() {
+		kept.truncated = true
 	}
 	o.Body, err = kept.load(stored) // a truncated body is of no use to a webhook
 	o.Truncated = err == nil && kept.truncated

@@ -198,7 +198,7 @@ func (w *waiter) takeOver(ctx context.Context) (_ *relay.Response, ok bool) {
 	var resp *relay.Response
 	held, err := w.service.cfg.Store.Get(context.WithoutCancel(ctx), old.id)
 	if err == nil {
-		resp, err = w.join(held)
+		resp, err = w.join(ctx, held)
 	}
 	serverError := resp != nil && resp.Status >= http.StatusInternalServerError
 	if err != nil || serverError {

@@ -1,6 +1,7 @@
 package routes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,11 +34,11 @@ func (w *waiter) repeat(ctx context.Context, id job.ID, q *job.Request) (*relay.
 	case w.async:
 		return nil, nil
 	}
-	return w.join(s)
+	return w.join(ctx, s)
 }
 
 // join makes w wait for a job that an earlier request has submitted. It returns the outcome of a finished job.
-func (w *waiter) join(s job.Snapshot) (*relay.Response, error) {
+func (w *waiter) join(ctx context.Context, s job.Snapshot) (*relay.Response, error) {
 	w.progress.retryAt = time.UnixMilli(s.NotBefore())
 	w.register(s.Job)
 	state := w.relay.State()
@@ -49,7 +50,7 @@ func (w *waiter) join(s job.Snapshot) (*relay.Response, error) {
 	if state.Response != nil {
 		return state.Response, nil
 	}
-	resp, err := w.storedResponse(s)
+	resp, err := w.storedResponse(ctx, s)
 	if err != nil {
 		w.relay.Leave()
 	}
@@ -75,7 +76,7 @@ func (w *waiter) checkEnded(ctx context.Context) (*relay.Response, error) {
 	case err != nil, !s.State.Phase().Ended():
 		return nil, nil //nolint:nilerr // a read error is no reason to give up a job that can still run
 	}
-	return w.storedResponse(s)
+	return w.storedResponse(ctx, s)
 }
 
 // hasEnded reports, without blocking, whether a subscription has received the job's terminal event or will receive nothing more.
@@ -90,7 +91,7 @@ func hasEnded(live *events.Subscription) bool {
 }
 
 // storedResponse returns the outcome of a finished job.
-func (w *waiter) storedResponse(s job.Snapshot) (*relay.Response, error) {
+func (w *waiter) storedResponse(ctx context.Context, s job.Snapshot) (*relay.Response, error) {
 	switch {
 	case s.State.Cancelled():
 		return nil, errCancelled()
@@ -102,9 +103,10 @@ func (w *waiter) storedResponse(s job.Snapshot) (*relay.Response, error) {
 		}
 		return nil, e
 	}
-	if resp := relay.Stored(s.State); resp != nil {
-		w.replayed = true
-		return resp, nil
+	resp, err := relay.Stored(ctx, w.service.cfg.ResultBodies, s)
+	if resp == nil {
+		return nil, cmp.Or(err, errTooLarge())
 	}
-	return nil, errTooLarge()
+	w.replayed = true
+	return resp, nil
 }

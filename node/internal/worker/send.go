@@ -24,6 +24,7 @@ func (w *Worker) send(run *jobRun) sink.State {
 		run.sink.Number = run.State.Tried
 		run.sink.RecordWaits(run.turn.Reader())
 		c.Sink, c.KeepBytes, c.KeepWhole = run.sink, int64(w.Policy.ResultMaxBytes), run.Job.HasWebhook()
+		c.Replay = w.replayOf(run)
 	}
 	feedback := &run.signal
 	if run.member != nil {

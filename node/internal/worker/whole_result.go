@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/aquifer-fleet/aquifer/internal/disk/tempfile"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -31,8 +32,11 @@ func (w *Worker) awaitsRoom(run *jobRun) bool {
 // keepResult makes a decision keep the whole response of a queued job, or fail the job if there is no room for it. It
 // returns the bytes that it has reserved in ResultRoom.
 func (w *Worker) keepResult(run *jobRun, d *decision) (reserved int) {
-	if _, queued := run.mode.(queuedMode); !queued || d.end == nil || d.end.Result == nil || d.private {
+	if d.end == nil || d.end.Result == nil || d.private {
 		return 0
+	}
+	if _, queued := run.mode.(queuedMode); !queued {
+		return w.keepForRepeat(run, d)
 	}
 	body := run.outcome.Body
 	result := d.end.Result
@@ -54,6 +58,31 @@ func (w *Worker) keepResult(run *jobRun, d *decision) (reserved int) {
 		return len(body)
 	}
 	return 0
+}
+
+// replayOf returns which of a run's responses are stored whole although they are relayed to a client.
+func (w *Worker) replayOf(run *jobRun) dispatch.Replay {
+	_, direct := run.mode.(directMode)
+	switch {
+	case w.ResultRoom == nil, w.WholeResultBytes <= w.Policy.ResultMaxBytes: // no result keeps more than its state does
+		return dispatch.ReplayNone
+	case direct:
+		return dispatch.ReplayUnread
+	case run.Job.Relayed() && run.Job.KeepsResponse():
+		return dispatch.ReplayAll
+	}
+	return dispatch.ReplayNone
+}
+
+// keepForRepeat is keepResult for a relayed response. Its client waits for the end of the job, so a lack of room neither
+// delays nor fails that. The result then keeps only its start.
+func (w *Worker) keepForRepeat(run *jobRun, d *decision) (reserved int) {
+	whole := d.payload != nil && !d.end.Result.Partial
+	if !whole || !run.call.Replays() || !w.ResultRoom.TryReserve(len(d.payload)) {
+		return 0
+	}
+	d.end.Result.Rest = job.RestInPayload
+	return len(d.payload)
 }
 
 // loseResult keeps only the start of a response. A job that has failed for another reason keeps that reason.

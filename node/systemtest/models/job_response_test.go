@@ -148,7 +148,10 @@ func TestLargeResponseIsKeptWithinTheSpoolsLimits(t *testing.T) {
 		if s.WantTargetRequests(4); s.Node.Gauge("aquifer_spool_bytes") != 0 {
 			t.Error("the spool's file is still there")
 		}
-	}, fixture.Route(0), func(c *node.Config) { c.SpoolMaxBytes, c.SpoolResponseMaxBytes, c.SpoolTTLSeconds = 1<<20, 500_000, 60 })
+	}, fixture.Route(0), func(c *node.Config) {
+		c.SpoolMaxBytes, c.SpoolResponseMaxBytes, c.SpoolTTLSeconds = 1<<20, 500_000, 60
+		c.ResultMaxBytes = 64 << 10 // so that only the spool has a large response
+	})
 }
 
 func TestCallWithoutASecondReaderUsesNoSpool(t *testing.T) {

@@ -287,6 +287,16 @@ func (a *Attempt) IsStreaming() bool {
 	return a.state == Streaming
 }
 
+// HasReader reports whether a client is still there to read the body.
+func (a *Attempt) HasReader() bool {
+	if a.body == nil {
+		return false
+	}
+	a.body.mu.Lock()
+	defer a.body.mu.Unlock()
+	return len(a.body.readers) > 0
+}
+
 // Settled reports whether the exchange is over.
 func (a *Attempt) Settled() bool { return a.settled.Load() }
 

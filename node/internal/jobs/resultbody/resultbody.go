@@ -148,6 +148,9 @@ func (b *Body) ReadAt(p []byte, offset int64) (n int, err error) {
 	return n, err
 }
 
+// Size returns the length of the body in bytes.
+func (b *Body) Size() int64 { return b.size }
+
 // Reader returns a reader of the body.
 func (b *Body) Reader() io.Reader { return io.NewSectionReader(b, 0, b.size) }
 

@@ -121,18 +121,29 @@ func (g *Guard) Reserve(ctx context.Context, bytes int) bool {
 		return true
 	}
 	for end := time.Now().Add(resultWait); ; {
-		needed := 2 * g.writing.Add(int64(bytes)) // a store writes its log first
-		free, volume, err := g.Space()
-		if err != nil || free-needed >= deliveryRoom(volume) {
+		if g.reserve(bytes) {
 			return true
 		}
-		g.Release(bytes)
 		g.starved.Store(true)
 		chans.Notify(g.wake)
 		if time.Now().After(end) || !ctxtime.Sleep(ctx, admit.SampleAge) {
 			return false
 		}
 	}
+}
+
+// TryReserve is Reserve for a result that a job can do without. It does not wait, and leaves the room that jobs need to
+// start.
+func (g *Guard) TryReserve(bytes int) bool { return g.lacking() == 0 && g.reserve(bytes) }
+
+func (g *Guard) reserve(bytes int) bool {
+	needed := 2 * g.writing.Add(int64(bytes)) // a store writes its log first
+	free, volume, err := g.Space()
+	if err != nil || free-needed >= deliveryRoom(volume) {
+		return true
+	}
+	g.Release(bytes)
+	return false
 }
 
 // Release ends a reservation.

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"math"
 	"net/http"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
 	"github.com/aquifer-fleet/aquifer/node/internal/worker"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -31,6 +33,8 @@ type Response struct {
 	Socket io.ReadWriteCloser
 	// Standing is the open body of a standing stream.
 	Standing io.ReadCloser
+	// Payload is set instead of Body for a large response from the job store.
+	Payload *resultbody.Body
 
 	lender *sink.Attempt // if set, Write frees Body
 }
@@ -88,15 +92,22 @@ func (s *Stream) Next(ctx context.Context) ([]byte, error) { return s.reader.Nex
 func (s *Stream) Trailer() http.Header { return s.attempt.trailer }
 
 // Stored returns the response that the job store has for a finished job, or nil if it has none or only a part.
-func Stored(s job.State) *Response {
-	if s.Result == nil || s.Result.Truncated || s.Result.Partial {
-		return nil
+// The caller must close its Payload.
+func Stored(ctx context.Context, bodies *resultbody.Source, s job.Snapshot) (*Response, error) {
+	s, payload, err := bodies.Open(ctx, s, math.MaxInt64)
+	result := s.State.Result
+	if err != nil || result == nil || result.Truncated || result.Partial {
+		payload.Close()
+		return nil, err
 	}
-	header := make(http.Header)
-	for name, value := range s.Result.Headers.All() {
-		header[name] = []string{value}
+	resp := &Response{Attempt: s.State.Tried, Status: result.Status, Header: make(http.Header), Payload: payload}
+	for name, value := range result.Headers.All() {
+		resp.Header[name] = []string{value}
 	}
-	return &Response{Attempt: s.Tried, Status: s.Result.Status, Header: header, Body: s.Result.Body}
+	if payload == nil {
+		resp.Body = result.Body
+	}
+	return resp, nil
 }
 
 // Reader returns the body. A read waits for more until ctx ends, or a standing stream is closed.
@@ -104,6 +115,8 @@ func (resp *Response) Reader(ctx context.Context) io.Reader {
 	switch {
 	case resp.Standing != nil:
 		return resp.Standing
+	case resp.Payload != nil:
+		return resp.Payload.Reader()
 	case resp.Stream != nil:
 		return &streamReader{ctx: ctx, stream: resp.Stream}
 	}
@@ -115,6 +128,8 @@ func (resp *Response) Length() int64 {
 	switch {
 	case resp.Standing != nil:
 		return -1
+	case resp.Payload != nil:
+		return resp.Payload.Size()
 	case resp.Stream != nil:
 		return resp.Stream.Length
 	}
@@ -156,6 +171,9 @@ func (resp *Response) Write(w http.ResponseWriter, r *http.Request, out *httpcop
 		header.Set("X-Accel-Buffering", "no")
 		defer context.AfterFunc(r.Context(), func() { _ = resp.Standing.Close() })()
 		return out.Copy(&http.Response{StatusCode: resp.Status, ContentLength: -1, Body: resp.Standing})
+	case resp.Payload != nil:
+		body := io.NopCloser(resp.Payload.Reader())
+		return out.Copy(&http.Response{StatusCode: resp.Status, ContentLength: resp.Payload.Size(), Body: body})
 	case resp.Stream != nil:
 		if llm.FormatOf(header) != llm.Document {
 			header.Set("X-Accel-Buffering", "no") // nginx would otherwise delay the events until its buffer is full
