@@ -290,7 +290,7 @@ func (w *jobWiring) newJobRunner() *runner.Jobs {
 		Timeout: w.limits.policy.TargetTimeout, DirectTimeout: w.cfg.Proxy.DirectTimeout(), Logger: w.deps.Logger, Registerer: w.deps.Registry,
 		Confine: w.models.confine, Revoked: w.models.isRevoked, SendLimit: w.transport.sendLimit,
 		Policy: worker.Policy{
-			BackoffMax: w.cfg.RetryMaxBackoff(), RetryAfterMax: w.cfg.RetryAfterMax(),
+			BackoffMax: w.cfg.RetryMaxBackoff(), RetryAfterMax: w.cfg.RetryAfterMax(), QueuedTTL: w.cfg.QueuedTTL(),
 			CompletedTTL: w.cfg.CompletedTTL(), FailedTTL: w.cfg.FailedTTL(), ResultMaxBytes: int(otherBytes),
 		},
 		WholeResultBytes: int(wholeBytes), ResultRoom: w.storage.resultRoom,

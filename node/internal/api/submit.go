@@ -53,9 +53,9 @@ func (h *handler) submit(w http.ResponseWriter, r *http.Request) int {
 	return h.submitted(w, r, got, err)
 }
 
-// extendRetries gives long retries to a job that sets none, unless something waits for it.
+// extendRetries gives long retries to a job that sets none, unless a client waits for it.
 func (h *handler) extendRetries(r *http.Request, q *job.Request) {
-	if q.DefaultRetries && !q.Ordered() && !h.Rules.BriefRetries && len(r.Header[delivery.AwaitedHeader]) == 0 {
+	if q.DefaultRetries && !h.Rules.BriefRetries && len(r.Header[delivery.AwaitedHeader]) == 0 {
 		q.MaxRetries = delivery.JobRetries
 	}
 }

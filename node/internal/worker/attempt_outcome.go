@@ -15,6 +15,7 @@ import (
 type Policy struct {
 	BackoffMax     time.Duration // cap on the exponential back-off
 	RetryAfterMax  time.Duration // cap on a target's Retry-After
+	QueuedTTL      time.Duration // how long a job with an order key and without execute_before is retried
 	CompletedTTL   time.Duration // how long a completed job is kept
 	FailedTTL      time.Duration // how long a failed job is kept
 	ResultMaxBytes int           // bytes of a response body that are stored
@@ -78,12 +79,26 @@ func (p Policy) retryOrFail(d decision, s job.Snapshot, out dispatch.Outcome, wa
 		wait = 0
 	}
 	d.retryAt = d.now.Add(wait)
-	if s.Job.Expired(d.retryAt) {
+	if s.Job.Expired(d.retryAt) || p.exceedsTurn(s, d.retryAt) {
 		d.reason = job.ReasonRetryWindow + ": " + d.reason
 		return p.failed(d, out)
 	}
 	d.attempt.RetryWaitMS, d.attempt.Asked = wait.Milliseconds(), d.hint.OK && wait <= d.hint.Wait
 	return d
+}
+
+// exceedsTurn reports whether a retry would keep an order key for more than QueuedTTL. The default deadline of such a job
+// also covers the retries of the jobs ahead of it, which may not have needed them.
+func (p Policy) exceedsTurn(s job.Snapshot, retryAt time.Time) bool {
+	if r := &s.Job.Request; !r.Ordered() || r.ExecuteBefore != 0 {
+		return false
+	}
+	for _, a := range s.State.Attempts {
+		if a.Error != job.CrashedWorker { // another node may not know when such an attempt began
+			return retryAt.Sub(time.UnixMilli(a.StartedAt)) >= p.QueuedTTL
+		}
+	}
+	return false
 }
 
 // newDecision fills in the fields that all decisions share.

@@ -185,3 +185,45 @@ func TestOrderKeyHoldsWhileACallMovesBetweenBackends(t *testing.T) {
 		}
 	}, fixture.RouteWith(node.Backend{URL: "http://busy.test"}, node.Backend{URL: "http://target.test", SpillAfter: time.Second}))
 }
+
+func TestOrderedJobOutlastsAShortOutage(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Reply(nodetest.Status(500))
+		first, second := submitToRepo(s, "1", ""), submitToRepo(s, "2", "")
+		time.Sleep(5 * time.Minute)
+		s.Target.Reply(nodetest.Status(200))
+		if a, b := s.Ended(first), s.Ended(second); a.Status != "completed" || len(b.Attempts) != 1 {
+			t.Errorf("the jobs went %q and %q", fixture.Story(a), fixture.Story(b))
+		}
+	})
+}
+
+func TestWaitingBehindRetriesUsesUpOnlyAnExplicitDeadline(t *testing.T) {
+	const ttl = 2 * time.Minute
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Answer(func(q nodetest.Request) nodetest.Reply {
+			if string(q.Body) == "good" {
+				return nodetest.Status(200)
+			}
+			return nodetest.Status(500)
+		})
+		until := func(wait time.Duration) string {
+			return fmt.Sprintf(`,"execute_before":%d`, time.Now().Add(wait).UnixMilli())
+		}
+		submitToRepo(s, "long", `,"max_retries":-1`+until(10*ttl))
+		urgent := submitToRepo(s, "urgent", until(ttl))
+		bad := submitToRepo(s, "bad", `,"max_retries":-1`)
+		good := submitToRepo(s, "good", "")
+		if j := s.Ended(urgent); j.Reason != "execution_deadline_exceeded" {
+			t.Errorf("the job with execute_before went %q", fixture.Story(j))
+		}
+		fixture.WantStory(t, s.Ended(good), "completed 200: 200; none")
+		tries := s.Get(bad).Attempts
+		if len(tries) < 2 {
+			t.Fatalf("the failing job had %d attempts", len(tries))
+		}
+		if took := time.Duration(tries[len(tries)-1].StartedAt-tries[0].StartedAt) * time.Millisecond; took > ttl {
+			t.Errorf("the failing job held its order key for %v", took)
+		}
+	}, func(c *node.Config) { c.QueuedTTLSeconds = int(ttl.Seconds()) })
+}

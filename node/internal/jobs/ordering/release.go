@@ -182,6 +182,9 @@ func (s *Sequencer) advance(ctx context.Context, k *keyState) (empty bool, _ err
 // release unparks the current job of a key, if it is parked.
 func (s *Sequencer) release(ctx context.Context, k *keyState, e store.OrderEntry) error {
 	first, err := s.Store.Get(ctx, e.ID)
+	if err == nil && first.Job.Request.ExecuteBefore != 0 {
+		s.update(func() { k.executeBefore = max(k.executeBefore, first.Job.Request.ExecuteBefore) })
+	}
 	switch {
 	case store.MovedOn(err), err == nil && first.State.Phase().Ended():
 		return s.skip(ctx, k, e)

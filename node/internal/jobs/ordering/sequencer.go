@@ -70,7 +70,7 @@ type Config struct {
 	Admit func(j *job.Job) error
 	// Draining reports whether the node is shutting down. Parked jobs then stay parked.
 	Draining func() bool
-	// QueuedTTL is how long a job without execute_before may wait after the delays of the jobs ahead of it.
+	// QueuedTTL is how long a job without execute_before may wait after the delays and retries of the jobs ahead of it.
 	QueuedTTL time.Duration
 	Logger    *slog.Logger
 }
@@ -97,6 +97,8 @@ type keyState struct {
 	firstSeq  uint64   // no job is earlier, so a read skips the deleted entries before it
 	inserting []uint64 // the numbers of the jobs that are being inserted, in order
 	ended     []job.ID // the jobs that await Peers.MayAdvance
+	// executeBefore is the latest execute_before of the jobs that this process has accepted or made current.
+	executeBefore int64
 	// accepting and finishing count the calls of Reserve and Finishing that are not done.
 	accepting, finishing int
 
@@ -199,9 +201,10 @@ func (s *Sequencer) number(k *keyState, j *job.Job, elsewhere Span) (parked bool
 	// The clock keeps the numbers rising after a key was forgotten.
 	j.OrderSeq = max(k.LastSeq+1, uint64(max(time.Now().UnixMicro(), 0)))
 	if j.Request.ExecuteBefore == 0 {
-		j.Deadline = max(j.Deadline, k.ExecuteAfter+s.QueuedTTL.Milliseconds())
+		j.Deadline = s.defaultDeadline(k, j, k.Jobs+elsewhere.Jobs)
 	}
 	k.Jobs++
+	k.executeBefore = max(k.executeBefore, j.Request.ExecuteBefore)
 	k.extend(j.OrderSeq, j.Request.ExecuteAfter)
 	k.inserting = append(k.inserting, j.OrderSeq)
 	if !busy {
@@ -211,6 +214,21 @@ func (s *Sequencer) number(k *keyState, j *job.Job, elsewhere Span) (parked bool
 		k.current = j.ID
 	}
 	return parked, nil
+}
+
+// maxOrderWait limits how far the jobs ahead move a default deadline.
+const maxOrderWait = 365 * 24 * time.Hour
+
+// defaultDeadline returns a deadline that leaves a job QueuedTTL even if each job ahead is retried for as long as it may.
+// A stored deadline cannot move, so the worker ends the retries of a job whose turn comes sooner. The caller holds s.mu.
+func (s *Sequencer) defaultDeadline(k *keyState, j *job.Job, ahead int) int64 {
+	ttl := s.QueuedTTL.Milliseconds()
+	deadline := max(j.Deadline, k.ExecuteAfter+ttl)
+	if ahead == 0 {
+		return deadline
+	}
+	extended := max(deadline, k.executeBefore+ttl) + int64(ahead)*ttl
+	return min(extended, deadline+maxOrderWait.Milliseconds())
 }
 
 // mayStartNow makes the checks of release for a new job that is the first of its key here. The job can then join its queue like any

@@ -157,10 +157,10 @@ func (in incident) restart(n *nodetest.Node) {
 	n.Start()
 }
 
-// mustLoseNone reports whether the defaults must complete every job. An order key limits a job to 4 retries, as does an
-// attempt that times out or breaks. No retry is used while the host refuses connections.
+// mustLoseNone reports whether the defaults must complete every job. An attempt that times out or breaks limits a job to 4
+// retries. No retry is used while the host refuses connections.
 func (in incident) mustLoseNone() bool {
-	return in.failure == "refused" || strings.HasPrefix(in.failure, "5") && !in.ordered
+	return in.failure == "refused" || strings.HasPrefix(in.failure, "5")
 }
 
 // docs/internals/load-tests.md quotes the totals that this test logs. An entry with 4 retries is the default of v0.12.0.
@@ -190,5 +190,5 @@ func TestGeneratedOutages(t *testing.T) {
 				in, lost, sends, lostWithFour, endlessLost, endlessSends, in.allowedSends())
 		})
 	}
-	t.Logf("refused, or 5xx without an order key: %+v; others: %+v; at most %d sends", covered, others, mostSends)
+	t.Logf("refused or 5xx: %+v; others: %+v; at most %d sends", covered, others, mostSends)
 }

@@ -79,7 +79,7 @@ func outages() map[string]outage {
 		"a target hangs":                     {fault: hang, settings: "timeout: 2s", lasts: m, jobs: 20, gap: s, within: 20 * s, sends: 5},
 		"a proxy's workers time out":         {fault: slow502, lasts: 5 * m, jobs: 20, within: 30 * s, sends: 5},
 		"only last attempts are left":        {four: true, fault: status(500), lasts: 10 * m, jobs: 12, gap: s, within: 3 * m, sends: 5, lost: 2},
-		"an order key":                       {fault: badGateway, lasts: 10 * m, jobs: 10, edit: ordered, within: 20 * s, sends: 12},
+		"an order key":                       {fault: badGateway, lasts: 10 * m, jobs: 10, edit: ordered, within: 5 * m, sends: 12},
 		"an order key cannot connect":        {fault: refuse, lasts: 50 * m, jobs: 10, edit: ordered, within: 20 * s},
 		"three jobs":                         {fault: badGateway, lasts: 59 * m, jobs: 3, within: 2 * m, sends: 21},
 		"three jobs in maintenance":          {four: true, fault: maintenance, lasts: 12 * m, jobs: 3, within: 20 * s},

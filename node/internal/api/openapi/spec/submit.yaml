@@ -215,7 +215,7 @@ components:
           type: integer
           minimum: -1
           maximum: 100
-          description: Retries after a failed attempt, or -1 to retry until the job's deadline. Without this field, a job gets 14 retries, or 4 with an order key, through `/proxy` or in drain mode, and outlasts 10 minutes of throttling.
+          description: Retries after a failed attempt, or -1 to retry until the job's deadline. Without this field, a job gets 14 retries, or 4 through `/proxy` or in drain mode, and outlasts 10 minutes of throttling.
         webhook_max_retries:
           type: integer
           minimum: -1
