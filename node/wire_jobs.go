@@ -327,7 +327,7 @@ func (w *jobWiring) addOrderKeys() {
 func (w *jobWiring) recoverWork(ctx context.Context) error {
 	found, err := recovery.Run(ctx, recovery.Config{
 		Store: w.storage.store, Jobs: w.queue, Webhooks: w.webhooks, Policy: w.storage.recovery, Tracer: w.completion.Tracer,
-		Finished: w.completion.Finished,
+		Finished: w.completion.Finished, Interrupted: w.telemetry.calls.Interrupted,
 	})
 	if err != nil {
 		return err

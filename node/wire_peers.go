@@ -136,6 +136,7 @@ func (w *peerWiring) addInheritance(ctx context.Context) error {
 	c := inheritance.Config{
 		Self: inheritance.Node{ID: w.cfg.memberID()}, Store: local, Cluster: w.cluster, Duplicates: w.duplicates, Copies: w.storage.replicator,
 		Census: &w.census, Taker: &taker, Recovery: w.storage.recovery, Logger: w.deps.Logger,
+		Interrupted: w.telemetry.calls.Interrupted,
 	}
 	if w.cluster != nil {
 		c.Self.Address, c.Announce = w.cfg.Cluster.self().Address, w.keys.Announce
@@ -217,6 +218,7 @@ func (w *peerWiring) startReplication(ctx context.Context) error {
 	node := replication.Node{
 		Take: w.takeOver, Room: w.taker.Room, Release: w.taker.Lines.Release, Left: w.taker.Lines.Left,
 		Withdraw: w.withdraw, Scheduler: w.jobs.scheduler, Draining: w.draining.Load,
+		Interrupted: w.telemetry.calls.Interrupted,
 	}
 	if w.cluster != nil {
 		node.Owner, node.Peers, node.Announce = w.cluster.OwnerOfJob, w.cluster, w.keys.Announce

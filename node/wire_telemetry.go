@@ -21,6 +21,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // telemetryParts holds what counts and traces the node's work.
@@ -108,6 +109,7 @@ func (w *telemetryWiring) hasLimit(key usage.Key, usesTokens bool) bool {
 
 func (w *telemetryWiring) newCallRecorder() *calls.Recorder {
 	c := calls.Config{Ledger: w.ledger, ModelOf: routing.ModelOf, Draining: w.draining.Load, Registerer: w.deps.Registry}
+	c.AsCall = func(j *job.Job) *job.Job { return w.via.Load().AsCall(j) }
 	if w.cfg.LogCalls {
 		c.Log = w.deps.Logger
 	}

@@ -202,7 +202,7 @@ func (e *Ending) recorded(ctx context.Context, f Final, s job.Snapshot) {
 	if e.traces(f.Job) {
 		e.Tracer.JobEnded(s, f.End.Last != nil)
 	}
-	e.Calls.Finished(ctx, f.Job, &f.End, &f.request)
+	e.Calls.Finished(ctx, e.Calls.AsCall(f.Job), &f.End, &f.request)
 	if e.Finished != nil {
 		e.Finished(s)
 	}

@@ -31,6 +31,7 @@ type jobRun struct {
 type runState struct {
 	turn *queue.Turn
 	job.Snapshot
+	billed    *job.Job        // the job as its usage is counted; set before the first request
 	mode      mode            // set once the job is read
 	member    *Member         // set for a pool job once its member is picked
 	placement *placement.Call // set for a route's call to a pool

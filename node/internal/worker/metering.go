@@ -74,9 +74,10 @@ func (w *Worker) do(ctx context.Context, run *jobRun) {
 	}
 }
 
-// usesTokens reports whether the job is a route's call that may use tokens. Reading a stored response reports usage but uses none.
+// usesTokens reports whether the job is a call, or a job for a route's model API, that may use tokens.
+// Reading a stored response reports usage but uses none.
 func (r *jobRun) usesTokens() bool {
-	call := r.Job.Request.Call
+	call := r.billed.Request.Call
 	return call != nil && call.InputTokens > 0
 }
 
@@ -85,7 +86,7 @@ func (r *jobRun) readUsage(body *llm.Reader) {
 	u, ok := body.Usage()
 	r.usage = pace.Usage{Input: u.Input, Output: u.Output, CacheRead: body.CacheRead(), Reported: ok, Partial: !body.Ended()}
 	if r.usesTokens() {
-		r.request = calls.Measure(r.Job.Request.Call, body, r.outcome.StartedAt, llm.HoldsResult(r.outcome.Status))
+		r.request = calls.Measure(r.billed.Request.Call, body, r.outcome.StartedAt, llm.HoldsResult(r.outcome.Status))
 	}
 }
 
@@ -96,12 +97,12 @@ func (w *Worker) recordRequest(run *jobRun) {
 	unanswered := out.Status == 0 && out.MaybeExecuted
 	gaveUp := out.Canceled() || out.Class == job.Timeout
 	if unanswered && gaveUp && !run.stalled && run.usesTokens() {
-		run.request = calls.Abandoned(run.Job.Request.Call)
+		run.request = calls.Abandoned(run.billed.Request.Call)
 	}
 	run.request.ErrorInBody = out.ErrorInBody
 	if run.member != nil {
 		run.request.Backend = run.member.ID
 	}
 	run.turn.CountTokens(run.request.Input + run.request.Output)
-	w.Ending.Calls.RequestEnded(run.Job, &run.request)
+	w.Ending.Calls.RequestEnded(run.billed, &run.request)
 }

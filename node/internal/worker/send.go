@@ -19,6 +19,7 @@ import (
 // send makes an attempt. It returns how much of the response the client has received.
 func (w *Worker) send(run *jobRun) sink.State {
 	w.buildCall(run)
+	run.billed = w.Ending.Calls.AsCall(run.Job)
 	if c := &run.call; run.sink != nil {
 		defer run.sink.Settle() // also after a panic
 		run.sink.Number = run.State.Tried
@@ -64,7 +65,7 @@ func (w *Worker) request(run *jobRun) {
 	}
 	reached := run.outcome.Status != 0 || run.outcome.MaybeExecuted
 	if reached && !toRegion {
-		w.Ending.Calls.AddBackendTime(run.Job, run.outcome.StartedAt, run.outcome.Took)
+		w.Ending.Calls.AddBackendTime(run.billed, run.outcome.StartedAt, run.outcome.Took)
 	}
 	w.recordRequest(run)
 	w.noteServed(run)

@@ -23,7 +23,7 @@ type Tracer interface {
 func (e *Ending) traces(j *job.Job) bool { return j.Trace != nil && e.Tracer != nil }
 
 func (w *Worker) traceAttempt(run *jobRun, a job.Attempt) {
-	if run.call.Inference && run.usesTokens() {
+	if run.call.Inference && run.Job.Request.Call != nil && run.usesTokens() {
 		w.Ending.Tracer.ModelAttemptEnded(run.Snapshot, a, run.outcome.StartedAt, run.call.URL, run.request)
 		return
 	}

@@ -93,3 +93,49 @@ func TestUsageCountsBackendTimeOnceAndWithoutTheWaitInAnotherRegion(t *testing.T
 		}
 	})
 }
+
+func TestUsageEstimatesAnAttemptThatACrashInterrupted(t *testing.T) {
+	for name, headers := range map[string][]string{"keyed": {"Idempotency-Key", "once"}, "attached": nil} {
+		t.Run(name, func(t *testing.T) {
+			fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+				s.Target.Reply(nodetest.Hang(), fixture.TenTokens())
+				s.StartCountedCall(headers...)
+				time.Sleep(10 * time.Second)
+				s.Node.Kill(nodetest.ProcessDeath)
+				s.Node.Start()
+				s.StartCountedCall(headers...).Want(t, 200, "")
+				s.Node.Stop() // a second start must not count the attempt again
+				s.Node.Start()
+				report, err := s.Node.Client().Usage(t.Context(), client.UsageQuery{UserID: "ada"})
+				if err != nil || len(report.Usage) != 1 {
+					t.Fatalf("got %+v, %v", report, err)
+				}
+				if r := report.Usage[0]; r.InputTokens <= 7 || r.OutputTokens != 3 || r.EstimatedCalls != 1 {
+					t.Errorf("got %+v, want one reported attempt and one estimate", r)
+				}
+			}, fixture.Route(0))
+		})
+	}
+}
+
+func TestUsageCountsOnlyTheJobsForARoutesModelAPI(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Reply(fixture.TenTokens())
+		ask := func(path string) func(*client.Submission) {
+			return func(sub *client.Submission) {
+				sub.UserID, sub.URL, sub.Body = "ada", "http://target.test"+path, []byte(`{"model":"small"}`)
+			}
+		}
+		for _, path := range []string{"/v1/chat/completions", "/v10/chat/completions", "/v1/orders"} {
+			s.Ended(s.Submit(ask(path), fixture.DelayedBy(time.Minute)))
+		}
+		s.CallWith(fixture.CallOf(s.Submission(ask("/v1/chat/completions"))))
+		s.Node.WaitIdle()
+		if waited := fixture.WantUsage(t, s.Node, 2, 0).Usage[0].WaitSeconds; waited > 10 {
+			t.Errorf("the delay counts as a wait of %v s", waited)
+		}
+		if all, err := s.Node.Client().Usage(t.Context(), client.UsageQuery{}); err != nil || len(all.Usage) != 1 {
+			t.Errorf("got %+v, %v", all, err)
+		}
+	}, fixture.Route(0))
+}

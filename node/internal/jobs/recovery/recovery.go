@@ -29,6 +29,21 @@ type Config struct {
 	Tracer worker.Tracer
 	// Finished is called for each job that recovery fails. It may be nil.
 	Finished func(s job.Snapshot)
+	// Interrupted gets each job whose attempt recovery has closed.
+	Interrupted Reporter
+}
+
+// Reporter is called with a job whose interrupted attempt is now recorded. It may be nil.
+type Reporter func(ctx context.Context, s job.Snapshot)
+
+// Report calls r for each job.
+func (r Reporter) Report(ctx context.Context, jobs ...job.Snapshot) {
+	if r == nil {
+		return
+	}
+	for _, s := range jobs {
+		r(ctx, s)
+	}
 }
 
 // Policy decides what becomes of a job whose attempt a crash has interrupted.
@@ -130,16 +145,25 @@ func (c Config) recordCrash(ctx context.Context, i store.Interrupted) error {
 	case s.State.Phase().Ended():
 		return nil
 	case !end.Phase().Ended():
-		return c.Store.Record(ctx, s.Job.ID, end)
+		err = c.Store.Record(ctx, s.Job.ID, end)
+	default:
+		_, err = c.Store.Finish(ctx, payload.ForBatchLine(store.Finish{Job: s.Job, Next: end}))
 	}
-	_, err = c.Store.Finish(ctx, payload.ForBatchLine(store.Finish{Job: s.Job, Next: end}))
-	if err == nil && c.Finished != nil {
-		c.Finished(job.Snapshot{Job: s.Job, State: end})
+	if err != nil {
+		return err
 	}
-	if err == nil && s.Job.Trace != nil && c.Tracer != nil {
-		c.Tracer.JobEnded(job.Snapshot{Job: s.Job, State: end}, true)
+	closed := job.Snapshot{Job: s.Job, State: end}
+	c.Interrupted.Report(ctx, closed)
+	if !end.Phase().Ended() {
+		return nil
 	}
-	return err
+	if c.Finished != nil {
+		c.Finished(closed)
+	}
+	if s.Job.Trace != nil && c.Tracer != nil {
+		c.Tracer.JobEnded(closed, true)
+	}
+	return nil
 }
 
 func (c Config) restoreQueue(ctx context.Context, kind job.Line, q Queue) (int, error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -78,8 +79,13 @@ func (h *Heir) adopt(ctx context.Context, n Node, page []store.Pair) error {
 		h.Announce(ctx, work)
 	}
 	var unfinished, failed []store.Handed
-	for _, w := range work {
-		if w = recovery.ForAdoption(ctx, h.Store, w, w.Job.CreatedAt, h.Recovery); w.Finished() {
+	var interrupted []job.Snapshot
+	for _, found := range work {
+		w := recovery.ForAdoption(ctx, h.Store, found, found.Job.CreatedAt, h.Recovery)
+		if w.State.Crashes > found.State.Crashes {
+			interrupted = append(interrupted, w.Snapshot())
+		}
+		if w.Finished() {
 			failed = append(failed, w)
 		} else {
 			unfinished = append(unfinished, w)
@@ -91,6 +97,9 @@ func (h *Heir) adopt(ctx context.Context, n Node, page []store.Pair) error {
 	verdicts, err := h.Taker.Take(ctx, unfinished, 0)
 	if slices.Contains(verdicts, handoff.Refused) || slices.Contains(verdicts, store.Taken) {
 		return errNotStored
+	}
+	if err == nil {
+		h.Interrupted.Report(ctx, interrupted...)
 	}
 	return err
 }

@@ -49,7 +49,9 @@ type Config struct {
 	Taker     *handoff.Taker
 	// Recovery decides what becomes of a job whose attempt was interrupted.
 	Recovery recovery.Policy
-	Logger   *slog.Logger
+	// Interrupted gets the adopted jobs whose attempt was in flight.
+	Interrupted recovery.Reporter
+	Logger      *slog.Logger
 }
 
 // Heir holds the jobs of the store's former nodes until it may adopt them. It is safe for concurrent use.

@@ -131,8 +131,13 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[s
 	if absent, err = r.passOnDone(ctx, absent, silent); err != nil {
 		return err
 	}
+	var interrupted []job.Snapshot
 	for _, c := range absent {
-		if h := recovery.ForAdoption(ctx, r.cfg.Local, c.Handed, c.progress.At, r.cfg.Recovery); h.Finished() {
+		h := recovery.ForAdoption(ctx, r.cfg.Local, c.Handed, c.progress.At, r.cfg.Recovery)
+		if h.State.Crashes > c.State.Crashes {
+			interrupted = append(interrupted, h.Snapshot())
+		}
+		if h.Finished() {
 			finished, finishedBytes, stored = append(finished, h), finishedBytes+int64(c.size), append(stored, c.Job.ID)
 		} else {
 			h.Job.Moves = max(1, h.Job.Moves) // a store adopts no job that has never moved
@@ -154,6 +159,7 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[s
 	if err != nil {
 		return err
 	}
+	r.node.Interrupted.Report(ctx, interrupted...)
 	return errors.Join(r.discard(ctx, gone), r.update(ctx, append(stored, others...)))
 }
 

@@ -87,6 +87,8 @@ type Node struct {
 	Census Census
 	// Announce is called with adopted jobs before they are stored. It is nil without a cluster.
 	Announce func(ctx context.Context, jobs []store.Handed)
+	// Interrupted gets the adopted jobs whose attempt was in flight.
+	Interrupted recovery.Reporter
 	// Deleted reports whether a client has deleted a job while another node held its copy. It may be nil.
 	Deleted func(ctx context.Context, id job.ID) bool
 }

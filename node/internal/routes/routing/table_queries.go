@@ -1,6 +1,8 @@
 package routing
 
 import (
+	"strings"
+
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -41,4 +43,21 @@ func (routes Table) Hosts() (hosts []string) {
 		}
 	}
 	return hosts
+}
+
+// Serving returns the route with the longest base URL that url lies under, or nil. Of equal ones, the first name wins.
+func (routes Table) Serving(url string) (found *Route) {
+	longest := 0
+	for _, route := range routes {
+		for _, base := range route.BaseURLs() {
+			rest, ok := strings.CutPrefix(url, base)
+			if !ok || rest != "" && rest[0] != '/' && rest[0] != '?' {
+				continue
+			}
+			if found == nil || len(base) > longest || len(base) == longest && route.Name < found.Name {
+				found, longest = route, len(base)
+			}
+		}
+	}
+	return found
 }

@@ -1,4 +1,5 @@
-// Package calls records the calls of named routes: in the usage ledger, in the model metrics and, if it is on, in the call log.
+// Package calls records the calls of named routes, and the jobs for their model APIs: in the usage ledger, in the model
+// metrics and, if it is on, in the call log.
 package calls
 
 import (
@@ -20,6 +21,8 @@ type Config struct {
 	// ModelOf returns the model that a call names, or "". Its argument may be nil.
 	ModelOf  func(*job.Call) string
 	Draining func() bool
+	// AsCall is routes.Service.AsCall. It may be nil.
+	AsCall func(*job.Job) *job.Job
 	// Log gets a line for each call. It may be nil.
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
@@ -40,6 +43,32 @@ func (r *Recorder) records(j *job.Job) bool {
 }
 
 func isCall(j *job.Job) bool { return j.Request.Route != "" && j.Request.Call != nil }
+
+// AsCall returns the job that stands for j in the other methods: j itself, or its form as a call to a route's model API.
+func (r *Recorder) AsCall(j *job.Job) *job.Job {
+	if r == nil || r.cfg.AsCall == nil || isCall(j) {
+		return j
+	}
+	return cmp.Or(r.cfg.AsCall(j), j)
+}
+
+// Interrupted counts an attempt that a crash has interrupted, which the provider probably bills. Only its prompt is
+// known. s has the state after the crash.
+func (r *Recorder) Interrupted(ctx context.Context, s job.Snapshot) {
+	j := r.AsCall(s.Job)
+	if !r.records(j) {
+		return
+	}
+	var req Request
+	if j.Request.Call.InputTokens > 0 {
+		req = Abandoned(j.Request.Call)
+		r.RequestEnded(j, &req)
+	}
+	if state := &s.State; state.Phase().Ended() {
+		last := &state.Attempts[len(state.Attempts)-1]
+		r.Finished(ctx, j, &job.End{Status: state.Status, At: state.EndedAt, Reason: state.Reason, Last: last}, &req)
+	}
+}
 
 func (r *Recorder) keyOf(j *job.Job) usage.Key {
 	key := usage.Key{User: j.Request.UserID, Route: j.Request.Route, Model: r.cfg.ModelOf(j.Request.Call)}
@@ -113,6 +142,8 @@ func (r *Recorder) Finished(ctx context.Context, j *job.Job, end *job.End, last 
 // batch was cancelled before it. Only its wait counts.
 func (r *Recorder) withdrawn(j *job.Job, end *job.End) bool {
 	switch {
+	case end.Reason == job.ReasonRerouted: // another region runs it
+		return true
 	case end.Last != nil:
 		return false
 	case end.Reason == job.ReasonMovedToOwner:
