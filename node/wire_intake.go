@@ -64,7 +64,7 @@ func (w *intakeWiring) newIntake(meter *inbound.Meter) *intake.Intake {
 	c := intake.Config{
 		Store: w.storage.store, Calls: w.jobs.queue, Deliveries: w.jobs.webhooks, Admission: w.jobs.admission, Draining: w.draining.Load,
 		Wake: w.jobs.scheduler.Wake, Delayer: w.jobs.delayer, Delayed: w.jobs.delayed, Record: w.storage.store.Record, FindOnPeers: w.addKeyLookup(),
-		AdmitAttached: w.storage.gate.AdmitAttached, QueuedTTL: w.cfg.QueuedTTL(), Strict: w.cfg.IdempotencyStrict,
+		AdmitJob: w.storage.admitJob, QueuedTTL: w.cfg.QueuedTTL(), Strict: w.cfg.IdempotencyStrict,
 		Sync: w.storage.store.Sync,
 		IDs:  job.IDs{Tag: w.cfg.nodeTag(), Rand: w.deps.Rand},
 		// The target's header decides whether tenants share one queue. Without it the setting decides, and a client can opt out.

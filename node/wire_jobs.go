@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -18,6 +19,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/runner"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/undelivered"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/resultroom"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/agenda"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
@@ -57,7 +59,8 @@ import (
 
 // jobParts holds the path of a job, from its queue to its webhook.
 type jobParts struct {
-	records  *webrecords.Store // the store, with the web requests
+	shares   *resultroom.Shares // may be nil
+	records  *webrecords.Store  // the store, with the web requests
 	payloads *payload.Holder
 	// delayer is the store, and delayed counts its delayed jobs. Both are nil if the store does not support delays.
 	delayer store.Delayer
@@ -105,6 +108,9 @@ func (p *jobParts) demandOf(target string) int {
 // liveProgress returns what the queue and the worker have in memory about an unfinished job.
 func (p *jobParts) liveProgress(j *job.Job) progress.Live {
 	queued, _ := p.queue.WaitReason(j.Lane(), j.ID, time.Now())
+	if wait, found := p.shares.LatestWait(j); found && wait.Until.IsZero() {
+		queued = waitreason.DiskSpace
+	}
 	return progress.Live{Attempt: p.runner.Worker.OpenAttempt(j.ID), Queued: queued, WaitsFor: p.order.StatusOf(j).Current}
 }
 
@@ -112,6 +118,13 @@ func (p *jobParts) liveProgress(j *job.Job) progress.Live {
 func (p *jobParts) longestWaitReason(j *job.Job, since time.Time) waitreason.Reason {
 	if p.order.MostlyParked(j, since) {
 		return waitreason.Order
+	}
+	if wait, found := p.shares.LatestWait(j); found {
+		now := time.Now()
+		wait.Until = cmp.Or(wait.Until, now)
+		if wait.Overlap(since, now) > now.Sub(since)/2 {
+			return waitreason.DiskSpace
+		}
 	}
 	_, longest := p.queue.WaitReason(j.Lane(), j.ID, since)
 	return p.absences.Explain(j, since, time.Now(), longest)
@@ -168,6 +181,10 @@ func (w *jobWiring) build(context.Context) error {
 		DefaultHold: w.limits.policy.TargetHold, Delivery: w.limits.policy.TargetDelivery, KeepsBacklog: w.cfg.ShutdownKeepBacklog,
 		DiskWait: w.storage.resultRoom.LatestStop,
 	})
+	if w.storage.shares != nil {
+		w.shares = w.storage.shares
+		w.shares.Suspend = w.queue.SetSuspended
+	}
 	w.scheduler = agenda.New(agenda.Config{
 		Store: w.storage.store, Calls: w.queue, Deliveries: w.webhooks, Delayed: w.delayed, Reserve: w.queue.Reserve, Sweep: sweepInterval,
 		Logger: w.deps.Logger,
@@ -293,7 +310,7 @@ func (w *jobWiring) newJobRunner() *runner.Jobs {
 			BackoffMax: w.cfg.RetryMaxBackoff(), RetryAfterMax: w.cfg.RetryAfterMax(), QueuedTTL: w.cfg.QueuedTTL(),
 			CompletedTTL: w.cfg.CompletedTTL(), FailedTTL: w.cfg.FailedTTL(), ResultMaxBytes: int(otherBytes),
 		},
-		WholeResultBytes: int(wholeBytes), ResultRoom: w.storage.resultRoom,
+		WholeResultBytes: int(wholeBytes), ResultRoom: w.storage.resultRoom, Shares: w.storage.shares,
 	})
 	return &runner.Jobs{Attempts: w.transport.attempts, Memory: w.newMemoryBudget(job.Calls, responseMemoryDivisor), Worker: attempts}
 }

@@ -46,14 +46,25 @@ type storageParts struct {
 	shared       *idempotency.Shared // nil without a shared idempotency store
 	gate         *admit.Gate
 	resultRoom   *resultroom.Guard  // nil unless the store keeps whole results
+	shares       *resultroom.Shares // nil unless the store also has digests
 	bodies       *tempfile.Dir      // large responses, events and webhooks on their way
 	results      *resultbody.Source // opens large results
 	writesLag    atomic.Bool        // a write has lasted for about the limit on the sync lag
 }
 
 // full reports whether the node rejects all new work for lack of memory or disk space, or because its disk has stalled.
+// The same holds once it rejects its largest holder, whose jobs other nodes should then take.
 func (p *storageParts) full() bool {
-	return storeFull(p.local) || p.gate.CheckDisk() != nil || p.gate.CheckMemory() != nil
+	return storeFull(p.local) || p.gate.CheckDisk() != nil || p.gate.CheckMemory() != nil || p.shares.Rejects()
+}
+
+// admitJob checks the node's resources for a new job.
+func (p *storageParts) admitJob(userID string, bytes int64, endsWithClient bool) error {
+	exempt := admit.Exemptions{BusyDisk: endsWithClient}
+	if p.shares == nil {
+		return p.gate.AdmitJob(bytes, exempt)
+	}
+	return p.shares.Admit(userID, bytes, exempt)
 }
 
 // ready is the disk's part of GET /ready. A temporary admission limit does not make the node unready, because each rejection already
@@ -137,6 +148,12 @@ func (w *storageWiring) addGate() {
 			Store: keeper, History: history, Gate: w.gate, Sampler: sampler, Space: w.storeSpace, Logger: w.deps.Logger,
 		})
 		w.register(feature{Name: "room for results", Run: w.resultRoom.Run})
+	}
+	if indexed, ok := w.local.(resultroom.HoldingsStore); ok {
+		w.shares = resultroom.NewShares(resultroom.SharesConfig{
+			Store: indexed, Gate: w.gate, MakeRoom: w.resultRoom.MakeRoom, Logger: w.deps.Logger,
+		})
+		w.register(feature{Name: "shares of the store", Run: w.shares.Run})
 	}
 }
 
@@ -299,10 +316,10 @@ func (w *storageWiring) addDiskWatch() {
 	w.register(feature{Name: "disk watch", Run: watcher.Run})
 }
 
-// overLimit reports whether the store has reached AQUIFER_DB_MAX_BYTES.
+// overLimit reports whether the store has reached AQUIFER_DB_MAX_BYTES, or its largest holder's part of that.
 func (p *storageParts) overLimit() bool {
 	v := p.gate.View()
-	return v.DBMaxBytes > 0 && v.DBBytes >= v.DBMaxBytes
+	return v.DBMaxBytes > 0 && v.DBBytes >= v.DBMaxBytes || p.shares.Rejects()
 }
 
 // addRetention lets a lowered retention free a full store. A default deletes nothing early, because a node that has started

@@ -26,7 +26,13 @@ func (r *jobRun) releaseSlot() {
 // awaitsRoom reports whether a job must not start, because its result could not be stored. One that is cancelled goes
 // on, to end.
 func (w *Worker) awaitsRoom(run *jobRun) bool {
-	return run.inBackground() && !w.ResultRoom.MayStart(run) && run.reason() == ""
+	if !run.inBackground() || run.reason() != "" {
+		return false
+	}
+	if suspended := w.Shares.Hold(run.Job); suspended {
+		return true
+	}
+	return !w.ResultRoom.MayStart(run) && run.reason() == ""
 }
 
 // keepResult makes a decision keep the whole response of a queued job, or fail the job if there is no room for it. It

@@ -86,6 +86,8 @@ type Config struct {
 	// ResultRoom, which is nil unless the store is a store.ResultKeeper.
 	WholeResultBytes int
 	ResultRoom       *resultroom.Guard
+	// Shares keeps the jobs of a user whose results fill the store from starting. It may be nil.
+	Shares *resultroom.Shares
 	// Wake is called with the time of each retry or deadline that the scheduler must handle.
 	Wake   func(at time.Time)
 	Logger *slog.Logger

@@ -154,7 +154,7 @@ func TestDeliveredResultsAreCutBeforeAJobIsRejected(t *testing.T) {
 func TestJobsWaitWhileUndeliveredResultsFillTheDisk(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
 		s := &fixture.Stage{Fleet: f, T: t, Target: f.Target("target.test"), Receiver: f.Receiver("receiver.test")}
-		s.Node = f.NewNode("one")
+		s.Node = f.NewNode("one", func(c *node.Config) { c.DBMaxBytes = 0 }) // a limit would stop the user first
 		s.Node.Disk.Resize(48 << 20)
 		s.Node.Start()
 		body := incompressible(512 << 10)

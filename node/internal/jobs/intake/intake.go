@@ -87,8 +87,8 @@ type Config struct {
 	Calls      Calls
 	Deliveries Deliveries
 	Admission  Admission
-	// AdmitAttached, if not nil, replaces Admission.Admit for a call that ends with its client.
-	AdmitAttached func(bytes int64) error
+	// AdmitJob, if not nil, replaces Admission.Admit.
+	AdmitJob func(userID string, bytes int64, endsWithClient bool) error
 	// AdmitWeb, if not nil, does the same for a web request.
 	AdmitWeb func() error
 	// FindWeb, if not nil, returns a web request that is in no store.
@@ -281,9 +281,9 @@ func (in *Intake) checkDraining() error {
 	return nil
 }
 
-func (in *Intake) admit(bytes int64, endsWithClient bool) error {
-	if endsWithClient && in.AdmitAttached != nil {
-		return in.AdmitAttached(bytes)
+func (in *Intake) admit(userID string, bytes int64, endsWithClient bool) error {
+	if in.AdmitJob != nil {
+		return in.AdmitJob(userID, bytes, endsWithClient)
 	}
 	return in.Admission.Admit(bytes)
 }
@@ -295,7 +295,7 @@ func (in *Intake) accept(ctx context.Context, s Submission) (Receipt, error) {
 		return Receipt{}, err
 	}
 	bytes, stored := size(s.Request), false
-	if err := in.admit(bytes, s.Request.Attached && s.rerun == nil); err != nil {
+	if err := in.admit(s.Request.UserID, bytes, s.Request.Attached && s.rerun == nil); err != nil {
 		return Receipt{}, err
 	}
 	defer func() {

@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"math"
 	"runtime/debug"
 	"sync/atomic"
 	"time"
@@ -87,14 +88,31 @@ func (g *Gate) Admit(bytes int64) error { return g.admit(g.config.Limits, bytes)
 // hungDiskLag is the sync lag at which a disk is no longer merely busy.
 const hungDiskLag = time.Minute
 
-// AdmitAttached is Admit for a call that ends with its client. A power cut would end that call anyway, so a busy disk does not
-// reject it. A backend on the same disk causes seconds of lag with one large upload.
-func (g *Gate) AdmitAttached(bytes int64) error {
+// Exemptions are the limits that do not apply to a job.
+type Exemptions struct {
+	// BusyDisk is set for a call that ends with its client, which a power cut would end anyway. A backend on the same
+	// disk causes seconds of lag with one large upload.
+	BusyDisk bool
+	// DBLimit is set for a job that has a share of the store's last tenth. The volume's reserve still applies.
+	DBLimit bool
+}
+
+// AdmitJob is Admit with exemptions.
+func (g *Gate) AdmitJob(bytes int64, exempt Exemptions) error {
 	limits := g.config.Limits
-	if limits.SyncLag > 0 {
+	if exempt.BusyDisk && limits.SyncLag > 0 {
 		limits.SyncLag = max(limits.SyncLag, hungDiskLag)
 	}
+	if exempt.DBLimit {
+		limits.DB = math.MaxInt64
+	}
 	return g.admit(limits, bytes)
+}
+
+// DBUse returns the size of the store that counts against its limit, and that limit or 0.
+func (g *Gate) DBUse() (used, limit int64) {
+	r := g.read()
+	return r.DB - r.History + r.Admitted, g.config.Limits.dbLimit(r)
 }
 
 // AdmitWeb is Admit for a web request, which needs memory but no disk.

@@ -382,7 +382,7 @@ func TestAttachedCallIsRejectedOnlyByAHungDisk(t *testing.T) {
 		var m machine
 		m.set(admit.Readings{SyncLag: lag})
 		g := admit.New(admit.Config{Limits: admit.Limits{SyncLag: time.Second}, Sampler: m.sampler()})
-		if err := g.AdmitAttached(1); (err == nil) != admitted || g.Admit(1) == nil {
+		if err := g.AdmitJob(1, admit.Exemptions{BusyDisk: true}); (err == nil) != admitted || g.Admit(1) == nil {
 			t.Errorf("with a lag of %v, a call got %v and a job %v", lag, err, g.Admit(1))
 		}
 	}

@@ -2,7 +2,8 @@
 //
 // Admission stops only new jobs, and the results of accepted ones can be far larger than their requests. When room runs
 // short, a Guard first deletes the history, and then cuts the results that webhooks have delivered. If that is not enough,
-// it keeps jobs from starting, which leaves the store the room to record deliveries.
+// it keeps jobs from starting, which leaves the store the room to record deliveries. Shares keeps one user from
+// taking all of the store's limit.
 package resultroom
 
 import (
@@ -241,7 +242,7 @@ func (g *Guard) cutResults(ctx context.Context) (bool, error) {
 		}
 	}
 	if limit := g.Gate.View().DBMaxBytes; limit > 0 {
-		lacking = max(lacking, r.DB+r.Admitted-limit)
+		lacking = max(lacking, r.DB+r.Admitted-limit/10*9) // Shares keeps the last tenth
 	}
 	if lacking <= 0 {
 		return false, nil
