@@ -20,8 +20,8 @@ func (s *Service) Adopt(j *job.Job) {
 	_, _ = s.inspect(route, q, Client{}) // the job was accepted, so a backend decides whether it can be served
 }
 
-// AsCall returns a copy of a job without a job.Call in the form of a route's call, for counting its usage. It returns nil
-// unless the job asks a route's model API for tokens.
+// AsCall returns a copy of a job without a job.Call in the form of a route's call, for counting its usage. It returns
+// nil unless the job asks a route's model API for tokens.
 func (s *Service) AsCall(j *job.Job) *job.Job {
 	routes := s.Routes()
 	mayNameModel := func() bool { return true } // most jobs stop at their path, and Inspect reads the body of the others

@@ -87,8 +87,8 @@ func (p Policy) retryOrFail(d decision, s job.Snapshot, out dispatch.Outcome, wa
 	return d
 }
 
-// exceedsTurn reports whether a retry would keep an order key for more than QueuedTTL. The default deadline of such a job
-// also covers the retries of the jobs ahead of it, which may not have needed them.
+// exceedsTurn reports whether a retry would keep an order key for more than QueuedTTL. The default deadline of such a
+// job also covers the retries of the jobs ahead of it, which may not have needed them.
 func (p Policy) exceedsTurn(s job.Snapshot, retryAt time.Time) bool {
 	if r := &s.Job.Request; !r.Ordered() || r.ExecuteBefore != 0 {
 		return false

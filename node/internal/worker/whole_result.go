@@ -80,8 +80,8 @@ func (w *Worker) replayOf(run *jobRun) dispatch.Replay {
 	return dispatch.ReplayNone
 }
 
-// keepForRepeat is keepResult for a relayed response. Its client waits for the end of the job, so a lack of room neither
-// delays nor fails that. The result then keeps only its start.
+// keepForRepeat is keepResult for a relayed response. Its client waits for the end of the job, so a lack of room
+// neither delays nor fails that. The result then keeps only its start.
 func (w *Worker) keepForRepeat(run *jobRun, d *decision) (reserved int) {
 	whole := d.payload != nil && !d.end.Result.Partial
 	if !whole || !run.call.Replays() || !w.ResultRoom.TryReserve(len(d.payload)) {

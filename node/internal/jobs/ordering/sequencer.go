@@ -219,8 +219,9 @@ func (s *Sequencer) number(k *keyState, j *job.Job, elsewhere Span) (parked bool
 // maxOrderWait limits how far the jobs ahead move a default deadline.
 const maxOrderWait = 365 * 24 * time.Hour
 
-// defaultDeadline returns a deadline that leaves a job QueuedTTL even if each job ahead is retried for as long as it may.
-// A stored deadline cannot move, so the worker ends the retries of a job whose turn comes sooner. The caller holds s.mu.
+// defaultDeadline returns a deadline that leaves a job QueuedTTL even if each job ahead is retried for as long as it
+// may. A stored deadline cannot move, so the worker ends the retries of a job whose turn comes sooner. The caller holds
+// s.mu.
 func (s *Sequencer) defaultDeadline(k *keyState, j *job.Job, ahead int) int64 {
 	ttl := s.QueuedTTL.Milliseconds()
 	deadline := max(j.Deadline, k.ExecuteAfter+ttl)

@@ -51,8 +51,8 @@ func (h *holdings) add(user userHash, more holding) {
 	h.largest = max(h.largest, sum.bytes)
 }
 
-// roomLeft returns the bytes that small holders can still take. The results of a large holder can grow the store past its
-// limit before the node stops that user's jobs. They do not use up the tenth of the others.
+// roomLeft returns the bytes that small holders can still take. The results of a large holder can grow the store past
+// its limit before the node stops that user's jobs. They do not use up the tenth of the others.
 func (h *holdings) roomLeft(l level) int64 {
 	if h.largest > l.tenth() {
 		return max(l.limit-l.used, l.tenth()-h.small)

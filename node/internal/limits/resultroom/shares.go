@@ -33,9 +33,9 @@ type SharesConfig struct {
 	Logger   *slog.Logger
 }
 
-// Shares keeps the last tenth of the store's limit for the users who hold little. In that tenth, a user may hold no more
-// than the room that is left, so the largest holders are rejected first. Their jobs wait if results are most of what they
-// hold.
+// Shares keeps the last tenth of the store's limit for the users who hold little. In that tenth, a user may hold no
+// more than the room that is left, so the largest holders are rejected first. Their jobs wait if results are most of
+// what they hold.
 //
 // Shares counts what each user holds only while the store is over eight tenths of its limit. It is safe for concurrent
 // use. A nil Shares stops no job.

@@ -44,7 +44,8 @@ func (r *Recorder) records(j *job.Job) bool {
 
 func isCall(j *job.Job) bool { return j.Request.Route != "" && j.Request.Call != nil }
 
-// AsCall returns the job that stands for j in the other methods: j itself, or its form as a call to a route's model API.
+// AsCall returns the job that stands for j in the other methods: j itself, or its form as a call to a route's model
+// API.
 func (r *Recorder) AsCall(j *job.Job) *job.Job {
 	if r == nil || r.cfg.AsCall == nil || isCall(j) {
 		return j

@@ -157,8 +157,8 @@ func (in incident) restart(n *nodetest.Node) {
 	n.Start()
 }
 
-// mustLoseNone reports whether the defaults must complete every job. An attempt that times out or breaks limits a job to 4
-// retries. No retry is used while the host refuses connections.
+// mustLoseNone reports whether the defaults must complete every job. An attempt that times out or breaks limits a job
+// to 4 retries. No retry is used while the host refuses connections.
 func (in incident) mustLoseNone() bool {
 	return in.failure == "refused" || strings.HasPrefix(in.failure, "5")
 }
