@@ -100,7 +100,7 @@ type KeyHold uint8
 // The holds, from the strongest to none.
 const (
 	KeyHeld           KeyHold = iota // every request is a duplicate
-	KeyHeldForRepeats                // only a request with the same payload is
+	KeyHeldForRepeats                // only the same job is; see Request.Fingerprint
 	KeyFree                          // none is
 )
 

@@ -73,7 +73,7 @@ func (k Key) Tenant() uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// PayloadHash is a fingerprint of a request. Two requests with equal fingerprints send the same thing to the target.
+// PayloadHash is a hash of a request. See Request.Payload and Request.Fingerprint.
 type PayloadHash [16]byte
 
 // Payload returns the hash of the request's method, URL or pool, headers and body. The order of the headers and the case of their

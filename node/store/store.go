@@ -125,17 +125,24 @@ type Holder struct {
 	Payload job.PayloadHash
 	// OnlyRepeats is set if the job's hold is job.KeyHeldForRepeats.
 	OnlyRepeats bool
+	// Fingerprint is the job's job.Request.Fingerprint if OnlyRepeats is set, and otherwise zero.
+	Fingerprint job.PayloadHash
 }
 
-// Blocks reports whether a request with the job's idempotency key and the given payload is a duplicate.
-func (h Holder) Blocks(payload job.PayloadHash) bool { return !h.OnlyRepeats || h.Payload == payload }
+// Hashes returns what is known of the job's request.
+func (h Holder) Hashes() job.Hashes {
+	return job.Hashes{Payload: h.Payload, Fingerprint: h.Fingerprint}
+}
+
+// Blocks reports whether a request with the job's idempotency key is a duplicate.
+func (h Holder) Blocks(r *job.Request) bool { return !h.OnlyRepeats || r.Repeats(h.Hashes()) }
 
 // Excludes reports whether an Indexer must return h instead of inserting a job with the same idempotency key.
 func (h Holder) Excludes(j *job.Job) bool {
 	if j.InheritsKey() {
 		return !j.Supersedes(h.ID)
 	}
-	return !h.OnlyRepeats || h.Blocks(j.Request.Payload())
+	return !h.OnlyRepeats || h.Blocks(&j.Request)
 }
 
 // Query selects jobs to list. Zero fields select everything.

@@ -35,7 +35,7 @@ func (h *handler) proxy(w http.ResponseWriter, r *http.Request) int {
 		ctx, stop := cluster.PassEarlyHints(ctx, w)
 		defer stop()
 		got, err = h.Proxy.Try(ctx, s)
-		if got.PayloadMismatch {
+		if got.Inexact {
 			changed = s.Request
 		}
 		notDirect, _ = errors.AsType[*proxy.NotDirectError](err)

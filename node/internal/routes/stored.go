@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -19,17 +20,18 @@ import (
 var ErrElsewhere = errors.New("the job is on another node")
 
 // repeat handles a request whose idempotency key already has a job. It returns the outcome of a finished job whose client waits.
-func (w *waiter) repeat(ctx context.Context, id job.ID, q *job.Request) (*relay.Response, error) {
+func (w *waiter) repeat(ctx context.Context, first intake.Receipt, q *job.Request) (*relay.Response, error) {
+	id := first.ID
 	s, err := w.service.cfg.Store.Get(ctx, id)
 	switch elsewhere := errors.Is(err, store.ErrNotFound); {
-	case elsewhere && w.async:
+	case elsewhere && w.async && !first.Inexact: // otherwise only the job's node can compare the credentials
 		return nil, nil
 	case elsewhere:
 		return nil, fmt.Errorf("%w: %w", ErrElsewhere,
 			fault.New(fault.Conflict, "the Idempotency-Key belongs to job %s, which is on another node; see GET /jobs/%[1]s", id))
 	case err != nil:
 		return nil, err
-	case !routing.SameCaller(&s.Job.Request, q): // of the credentials in headers, the stored payload hash covers only the API key
+	case !routing.SameCaller(&s.Job.Request, q):
 		return nil, routing.ErrOtherCaller
 	case w.async:
 		return nil, nil

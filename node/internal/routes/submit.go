@@ -70,7 +70,7 @@ func (s *Service) start(ctx context.Context, route *routing.Route, client Client
 	case res.PayloadMismatch:
 		err = errMismatch(res.ID)
 	case err == nil && res.Duplicate:
-		res.Response, err = w.repeat(ctx, res.ID, sub.Request)
+		res.Response, err = w.repeat(ctx, receipt, sub.Request)
 	}
 	if errors.Is(err, routing.ErrOtherCaller) {
 		res.ID = job.ID{}

@@ -220,8 +220,20 @@ func (s *Store) holder(ctx context.Context, key job.KeyHash) (keyEntry, error) {
 		err = s.volume.failure()
 	}
 	hold := x.KeyHold(time.Now().UnixMilli())
-	h.OnlyRepeats = hold == job.KeyHeldForRepeats
+	if err == nil && hold == job.KeyHeldForRepeats {
+		return s.heldForRepeats(h)
+	}
 	return keyEntry{Holder: h, held: hold != job.KeyFree}, err
+}
+
+// heldForRepeats returns the entry of a job that holds its key only for repeats.
+func (s *Store) heldForRepeats(h store.Holder) (keyEntry, error) {
+	j, _, err := s.getJob(h.ID)
+	if err != nil {
+		return keyEntry{}, ignoreNotFound(err)
+	}
+	h.OnlyRepeats, h.Fingerprint = true, j.Request.Fingerprint()
+	return keyEntry{Holder: h, held: true}, nil
 }
 
 // markRerun records that holder has taken the idempotency key of a job, if that makes it the job's redrive. It follows the

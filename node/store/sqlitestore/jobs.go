@@ -102,7 +102,11 @@ func (r *record) holder() (_ store.Holder, held bool) {
 		return store.Holder{}, false
 	}
 	hold := r.snapshot().KeyHold(time.Now().UnixMilli())
-	return store.Holder{ID: r.job.ID, Payload: r.payload, OnlyRepeats: hold == job.KeyHeldForRepeats}, hold != job.KeyFree
+	h := store.Holder{ID: r.job.ID, Payload: r.payload}
+	if hold == job.KeyHeldForRepeats {
+		h.OnlyRepeats, h.Fingerprint = true, r.job.Request.Fingerprint()
+	}
+	return h, hold != job.KeyFree
 }
 
 // markRerun records that holder has taken the idempotency key of a job, if that makes it the job's redrive. r may be nil.

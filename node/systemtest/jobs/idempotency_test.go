@@ -48,14 +48,13 @@ func TestConcurrentSubmissionsCreateOneJob(t *testing.T) {
 }
 
 // A different payload under a known key does not change the job. The node reports the mismatch, or rejects the request in strict
-// mode. White space in the body counts as a difference.
+// mode.
 func TestPayloadMismatchUnderAKnownKey(t *testing.T) {
 	first := func(sub *client.Submission) { sub.Body = []byte(`{"a":1}`) }
 	for name, other := range map[string]func(*client.Submission){
-		"other body":    func(sub *client.Submission) { sub.Body = []byte(`{"a":2}`) },
-		"other spacing": func(sub *client.Submission) { sub.Body = []byte(`{"a": 1}`) },
-		"other header":  func(sub *client.Submission) { sub.Headers = map[string]string{"X-A": "b"} },
-		"other method":  func(sub *client.Submission) { sub.Method = "PUT" },
+		"other body":   func(sub *client.Submission) { sub.Body = []byte(`{"a":2}`) },
+		"other header": func(sub *client.Submission) { sub.Headers = map[string]string{"X-A": "b"} },
+		"other method": func(sub *client.Submission) { sub.Method = "PUT" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			sameKey := func(sub *client.Submission) { sub.IdempotentKey = "the key" }

@@ -13,10 +13,6 @@ import (
 // duplicate returns the receipt of the job that already has the key. If that job is being removed right now, duplicate returns
 // a fault that asks the client to retry once the key is free.
 func (in *Intake) duplicate(ctx context.Context, r *job.Request, h store.Holder) (Receipt, error) {
-	mismatch := h.Payload != r.Payload()
-	if mismatch && in.Strict {
-		return Receipt{}, mismatchFault(r, h.ID)
-	}
 	s, err := in.Store.Get(ctx, h.ID)
 	if errors.Is(err, store.ErrNotFound) && in.Copies != nil {
 		s, err = in.Copies.Get(ctx, h.ID)
@@ -29,11 +25,19 @@ func (in *Intake) duplicate(ctx context.Context, r *job.Request, h store.Holder)
 	if err != nil {
 		return Receipt{}, storeFault(err)
 	}
+	inexact := h.Payload != r.Payload()
+	mismatch := inexact && !h.OnlyRepeats && !r.SameJob(&s.Job.Request)
+	if mismatch && in.Strict {
+		return Receipt{}, mismatchFault(r, h.ID)
+	}
 	undecided := s.Job.Tentative(s.State) && !s.State.Phase().Ended()
 	if undecided || s.Job.Voided(s.State) { // the job may be discarded, so do not return its ID
 		return Receipt{}, &fault.Error{
 			Kind: fault.Unavailable, Detail: "the job with this idempotent_key has a direct attempt in progress", RetryAfter: time.Second,
 		}
 	}
-	return Receipt{ID: h.ID, Status: s.State.Phase(), Duplicate: true, PayloadMismatch: mismatch, Cancelled: s.State.Cancelled()}, nil
+	return Receipt{
+		ID: h.ID, Status: s.State.Phase(), Duplicate: true, PayloadMismatch: mismatch, Inexact: inexact,
+		Cancelled: s.State.Cancelled(),
+	}, nil
 }

@@ -186,8 +186,10 @@ type Receipt struct {
 	Status job.Status
 	// Duplicate reports that the idempotency key was already in use. ID is then the existing job.
 	Duplicate bool
-	// PayloadMismatch reports that the existing job has a different payload.
+	// PayloadMismatch reports that the existing job is another job; see job.Request.Fingerprint.
 	PayloadMismatch bool
+	// Inexact reports that the existing job's request is known to differ, if only in its credentials.
+	Inexact bool
 	// Cancelled reports that the existing job was cancelled.
 	Cancelled bool
 	// ResultKey is the key of the existing job's result in the shared idempotency store, or empty if there is none.
@@ -227,7 +229,7 @@ func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 	}
 	holder, err := store.FindKey(ctx, in.Store, s.Request.Key())
 	switch {
-	case err == nil && holder.Blocks(s.Request.Payload()):
+	case err == nil && holder.Blocks(s.Request):
 		return in.duplicate(ctx, s.Request, holder)
 	case draining != nil:
 		return Receipt{}, draining

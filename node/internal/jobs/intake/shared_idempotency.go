@@ -32,8 +32,8 @@ type Remote struct {
 	Status job.Status
 	// ResultKey is the key of the job's result in the shared store, or empty if there is none.
 	ResultKey string
-	// Mismatch reports that the job is known to have a different payload than the request.
-	Mismatch bool
+	// Mismatch and Inexact are Receipt.PayloadMismatch and Receipt.Inexact.
+	Mismatch, Inexact bool
 	// Cancelled reports that the job is known to be cancelled.
 	Cancelled bool
 }
@@ -120,7 +120,10 @@ func (in *Intake) remoteDuplicate(q *job.Request, r *Remote) (Receipt, error) {
 	if r.Mismatch && in.Strict {
 		return Receipt{}, mismatchFault(q, r.ID)
 	}
-	return Receipt{ID: r.ID, Status: r.Status, Duplicate: true, PayloadMismatch: r.Mismatch, ResultKey: r.ResultKey, Cancelled: r.Cancelled}, nil
+	return Receipt{
+		ID: r.ID, Status: r.Status, Duplicate: true, PayloadMismatch: r.Mismatch, Inexact: r.Inexact,
+		ResultKey: r.ResultKey, Cancelled: r.Cancelled,
+	}, nil
 }
 
 // mismatchFault returns the fault for a request that reuses an idempotency key with a different payload.

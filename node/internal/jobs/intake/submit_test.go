@@ -138,14 +138,14 @@ func TestParallelSubmitsCreateOneJob(t *testing.T) {
 
 func TestSameKeyWithDifferentPayload(t *testing.T) {
 	other := map[string]*job.Request{
-		"other body":    request("u", "k", body(`{"n":2}`)),
-		"other spacing": request("u", "k", body(`{"n": 1}`)),
-		"other url":     request("u", "k", func(q *job.Request) { q.URL += "/x" }),
-		"other method":  request("u", "k", func(q *job.Request) { q.Method = "PUT" }),
-		"other header":  request("u", "k", func(q *job.Request) { q.Headers[0].Value = "text/html" }),
+		"other body":   request("u", "k", body(`{"n":2}`)),
+		"other url":    request("u", "k", func(q *job.Request) { q.URL += "/x" }),
+		"other method": request("u", "k", func(q *job.Request) { q.Method = "PUT" }),
+		"other header": request("u", "k", func(q *job.Request) { q.Headers[0].Value = "text/html" }),
 	}
 	same := map[string]*job.Request{
 		"the same":      request("u", "k"),
+		"other spacing": request("u", "k", body(`{"n": 1}`)),
 		"other retries": request("u", "k", func(q *job.Request) { q.MaxRetries = 0 }),
 		"other case":    request("u", "k", func(q *job.Request) { q.Headers[0].Name = "ACCEPT" }),
 		"other webhook": request("u", "k", func(q *job.Request) { q.WebhookURL += "/x" }),

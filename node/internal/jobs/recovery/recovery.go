@@ -123,7 +123,7 @@ func ForAdoption(ctx context.Context, local store.Jobs, h store.Handed, startedA
 	if !h.Finished() && h.Job.RedriveOf.IsZero() && !h.State.KeyLapsed {
 		// The key was accepted again meanwhile. Both jobs were acknowledged, so both are kept, one as a rerun without the key.
 		rival, err := local.Find(ctx, h.Job.Request.Key().Hash())
-		if err == nil && rival.ID != h.Job.ID && rival.Blocks(h.Job.Request.Payload()) {
+		if err == nil && rival.ID != h.Job.ID && rival.Blocks(&h.Job.Request) {
 			here, err := local.Get(ctx, rival.ID)
 			givesWay := err == nil && (here.GivesWayTo(h.Snapshot()) || h.Snapshot().GivesWayTo(here))
 			if !givesWay { // a held job and its original must not both run

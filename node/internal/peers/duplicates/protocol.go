@@ -64,6 +64,8 @@ type candidate struct {
 	// Order makes an earlier job with the same idempotency key and order key a twin, whatever its request. v0.12.0
 	// ignores it.
 	Order job.OrderHash `cbor:"4,keyasint,omitzero"`
+	// Fingerprint finds a twin with other credentials or trace headers. v0.13.0 ignores it.
+	Fingerprint job.PayloadHash `cbor:"5,keyasint,omitzero"`
 
 	moves int
 	lane  job.Lane
@@ -73,7 +75,8 @@ type candidate struct {
 func candidateOf(j *job.Job) candidate {
 	r := &j.Request
 	return candidate{
-		ID: j.ID, Key: r.Key().Hash(), Request: fingerprint(r), Order: orderOf(r), moves: j.Moves, lane: j.Lane(),
+		ID: j.ID, Key: r.Key().Hash(), Request: exactHash(r), Order: orderOf(r), moves: j.Moves, lane: j.Lane(),
+		Fingerprint: fingerprintOf(j),
 	}
 }
 
@@ -85,14 +88,25 @@ func orderOf(r *job.Request) job.OrderHash {
 	return r.OrderHash()
 }
 
+// fingerprintOf returns candidate.Fingerprint. It is zero if the job's user ID does not identify its caller.
+func fingerprintOf(j *job.Job) job.PayloadHash {
+	if r := &j.Request; r.Route == "" && !j.Direct && r.Scope == job.ScopeUser {
+		return r.Fingerprint()
+	}
+	return job.PayloadHash{}
+}
+
 // matches reports whether another job with the candidate's idempotency key is its twin.
 func (c candidate) matches(j *job.Job) bool {
 	repeatsEarlier := c.Order != job.OrderHash{} && c.Order == orderOf(&j.Request) && j.ID.Time().Before(c.ID.Time())
-	return repeatsEarlier || fingerprint(&j.Request) == c.Request
+	if repeatsEarlier || exactHash(&j.Request) == c.Request {
+		return true
+	}
+	return c.Fingerprint != job.PayloadHash{} && c.Fingerprint == fingerprintOf(j)
 }
 
-// fingerprint covers what a request sends and who sent it, so that no user gets the result of another's job, or cancels it.
-func fingerprint(r *job.Request) [32]byte {
+// exactHash covers what a request sends and who sent it, so that no user gets the result of another's job, or cancels it.
+func exactHash(r *job.Request) [32]byte {
 	payload := r.Payload()
 	return sha256.Sum256(append(payload[:], routing.CallerOf(r)+r.UserID...))
 }

@@ -75,7 +75,7 @@ func (s *Service) findKey(ctx context.Context, q *job.Request) *intake.Remote {
 	if len(regions) == 0 {
 		return nil
 	}
-	query := keyQuery{q.Key(), q.Payload()}
+	query := keyQuery{q.Key(), q.Hashes()}
 	found, _ := inRegions(regions, func(region string) (*keylookup.Found, error) {
 		if copied := s.findCopy(ctx, region, query); copied != nil {
 			return copied, nil
@@ -89,14 +89,14 @@ func (s *Service) findKey(ctx context.Context, q *job.Request) *intake.Remote {
 // its key only for repeats.
 type keyQuery struct {
 	job.Key
-	Payload job.PayloadHash
+	job.Hashes
 }
 
 // findCopy returns the job of a query among a region's copies, or nil.
 func (s *Service) findCopy(ctx context.Context, region string, q keyQuery) *keylookup.Found {
 	if s.hasValkey() {
 		copied, _ := s.Copies.Region(region).Find(ctx, q.Hash())
-		if found := keylookup.Describe(copied); found.Blocks(q.Payload) {
+		if found := keylookup.Describe(copied); found.Blocks(q.Same) {
 			return found
 		}
 	}
@@ -130,7 +130,7 @@ func (s *Service) involved(region string, d time.Duration) bool {
 func (s *Service) serveKey(ctx context.Context, q keyQuery) (*keylookup.Found, error) {
 	holder, err := store.FindKey(ctx, s.Store, q.Key)
 	var stored job.Snapshot
-	if err == nil && !holder.Blocks(q.Payload) {
+	if err == nil && holder.OnlyRepeats && !q.Same(holder.Hashes()) {
 		err = store.ErrNotFound
 	} else if err == nil {
 		stored, err = s.Store.Get(ctx, holder.ID)
@@ -139,7 +139,7 @@ func (s *Service) serveKey(ctx context.Context, q keyQuery) (*keylookup.Found, e
 	case !errors.Is(err, store.ErrNotFound):
 		return keylookup.Describe(stored), err
 	case s.Keys != nil:
-		if found := s.Keys.OnPeers(ctx, q.Key, q.Payload); found != nil {
+		if found := s.Keys.OnPeers(ctx, q.Key, q.Hashes); found != nil {
 			return found, nil
 		}
 		return s.findCopy(ctx, s.Region, q), nil // of a dead member

@@ -61,5 +61,7 @@ func remoteJob(h *results.Holder, r *job.Request) *intake.Remote {
 	if h == nil {
 		return nil
 	}
-	return &intake.Remote{ID: h.ID, Status: h.Status, ResultKey: h.ResultKey, Mismatch: h.Mismatch(r.Payload())}
+	return &intake.Remote{
+		ID: h.ID, Status: h.Status, ResultKey: h.ResultKey, Mismatch: h.Mismatch(r), Inexact: h.Inexact(r),
+	}
 }

@@ -15,6 +15,8 @@ type Found struct {
 	Status    job.Status      `json:"status"`
 	Payload   job.PayloadHash `json:"payload"`
 	Cancelled bool            `json:"cancelled,omitempty"`
+	// Fingerprint is zero from v0.13.0, so only an exact repeat is the same job.
+	Fingerprint job.PayloadHash `json:"fingerprint,omitzero"`
 	// OnlyRepeats is store.Holder.OnlyRepeats.
 	OnlyRepeats bool `json:"only_repeats,omitempty"`
 	// Rerun is job.Job.InheritsKey.
@@ -33,6 +35,7 @@ func Describe(s job.Snapshot) *Found {
 	return &Found{
 		ID: s.Job.ID, Status: s.State.Phase(), Payload: s.Job.Request.Payload(), Cancelled: s.State.Cancelled(),
 		OnlyRepeats: hold == job.KeyHeldForRepeats, Rerun: s.Job.InheritsKey(),
+		Fingerprint: s.Job.Request.Fingerprint(),
 	}
 }
 
@@ -47,20 +50,27 @@ func (f *Found) outranks(other *Found) bool {
 	return f.Status.Ended() // a job that is being handed off has two copies
 }
 
-// Blocks reports whether a request with the job's key and the given payload is its duplicate. f may be nil.
-func (f *Found) Blocks(payload job.PayloadHash) bool {
-	return f != nil && (!f.OnlyRepeats || f.Payload == payload)
+// Blocks reports whether a request with the job's key is its duplicate. repeats is the request's Repeats. f may be nil.
+func (f *Found) Blocks(repeats func(job.Hashes) bool) bool {
+	return f != nil && (!f.OnlyRepeats || repeats(f.hashes()))
+}
+
+func (f *Found) hashes() job.Hashes {
+	return job.Hashes{Payload: f.Payload, Fingerprint: f.Fingerprint}
 }
 
 // For returns the job as the duplicate of a request, or nil if it is none. f may be nil.
 func (f *Found) For(r *job.Request) *intake.Remote {
-	if f == nil || !f.Blocks(r.Payload()) {
+	if !f.Blocks(r.Repeats) {
 		return nil
 	}
-	return &intake.Remote{ID: f.ID, Status: f.Status, Mismatch: f.Payload != r.Payload(), Cancelled: f.Cancelled}
+	return &intake.Remote{
+		ID: f.ID, Status: f.Status, Mismatch: !r.Repeats(f.hashes()), Inexact: f.Payload != r.Payload(),
+		Cancelled: f.Cancelled,
+	}
 }
 
-// OnPeers returns the job on a peer of which a request with a key and a payload is a duplicate, or nil.
-func (s *Service) OnPeers(ctx context.Context, key job.Key, payload job.PayloadHash) *Found {
-	return s.ask(ctx, newLookup(key, func() job.PayloadHash { return payload }), s.members().peers).job
+// OnPeers returns the job on a peer of which a request with a key and the given hashes is a duplicate, or nil.
+func (s *Service) OnPeers(ctx context.Context, key job.Key, request job.Hashes) *Found {
+	return s.ask(ctx, newLookup(key, request.Same), s.members().peers).job
 }

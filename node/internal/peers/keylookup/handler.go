@@ -193,6 +193,7 @@ func (s *Service) lookUp(ctx context.Context, key job.Key, t tenant) (resp respo
 		resp.Busy = true
 	case err == nil:
 		resp.Job = &Found{ID: holder.ID, Status: found.State.Phase(), Payload: holder.Payload, Cancelled: found.State.Cancelled()}
+		resp.Job.Fingerprint = found.Job.Request.Fingerprint()
 		if resp.Job.OnlyRepeats = holder.OnlyRepeats; holder.OnlyRepeats {
 			resp.Repeat = resp.Job
 			resp.Job = nil

@@ -116,7 +116,7 @@ func New(c Config) *Service {
 func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, done func(), _ error) {
 	key := r.Key()
 	done = s.submissions.begin(key)
-	l := newLookup(key, r.Payload)
+	l := newLookup(key, r.Repeats)
 	safe := liveness.KindOf(ctx) == liveness.Repeatable
 	l.hasFallback = safe || s.HasValkey
 	var got round
@@ -152,7 +152,7 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 
 // Holder returns the ID of the peer that has the job of which a request is a duplicate, or "".
 func (s *Service) Holder(ctx context.Context, r *job.Request) string {
-	return s.ask(ctx, newLookup(r.Key(), r.Payload), s.members().peers).holder
+	return s.ask(ctx, newLookup(r.Key(), r.Repeats), s.members().peers).holder
 }
 
 // MayHave reports whether this node has a job of which a request is a duplicate, or may be storing one.
@@ -161,13 +161,13 @@ func (s *Service) MayHave(ctx context.Context, r *job.Request) bool {
 		return true
 	}
 	holder, err := store.FindKey(ctx, s.Store, r.Key())
-	return !errors.Is(err, store.ErrNotFound) && (err != nil || holder.Blocks(r.Payload()))
+	return !errors.Is(err, store.ErrNotFound) && (err != nil || holder.Blocks(r))
 }
 
 // lookup is the search for one key.
 type lookup struct {
 	key         job.Key
-	payload     func() job.PayloadHash
+	repeats     func(job.Hashes) bool
 	order       *OrderQuery // replaces key
 	tenant      tenant
 	deadline    time.Time
@@ -178,8 +178,8 @@ type lookup struct {
 	digest    uint64
 }
 
-func newLookup(key job.Key, payload func() job.PayloadHash) lookup {
-	return lookup{key: key, payload: payload, tenant: tenantOf(key), deadline: time.Now().Add(lookupTimeout)}
+func newLookup(key job.Key, repeats func(job.Hashes) bool) lookup {
+	return lookup{key: key, repeats: repeats, tenant: tenantOf(key), deadline: time.Now().Add(lookupTimeout)}
 }
 
 // round is the combined response of the peers.
@@ -264,7 +264,7 @@ func (s *Service) askPeer(ctx context.Context, p *peer, l lookup, timeout time.D
 	}
 	got := round{job: resp.Job, holder: p.id, busy: resp.Busy, leaving: resp.Draining, responded: []*peer{p}}
 	got.leftBy = resp.LeftBy
-	if resp.Repeat != nil && resp.Repeat.Blocks(l.payload()) {
+	if resp.Repeat.Blocks(l.repeats) {
 		got.job = resp.Repeat
 	}
 	if resp.Order != nil {

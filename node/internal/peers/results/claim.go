@@ -31,12 +31,22 @@ type Holder struct {
 	// ResultKey is the Valkey key of the job's result, or empty if no result is stored.
 	ResultKey string
 
-	payload string // see entry.Payload
+	payload, fingerprint string // see entry
 }
 
-// Mismatch reports whether the job's payload hash is known and differs from p.
-func (h *Holder) Mismatch(p job.PayloadHash) bool {
-	return h.payload != "" && h.payload != hex.EncodeToString(p[:])
+// Inexact reports whether the job's payload hash is known and differs from that of r.
+func (h *Holder) Inexact(r *job.Request) bool {
+	payload := r.Payload()
+	return h.payload != "" && h.payload != hex.EncodeToString(payload[:])
+}
+
+// Mismatch reports whether r is known to be another job.
+func (h *Holder) Mismatch(r *job.Request) bool {
+	if !h.Inexact(r) {
+		return false
+	}
+	fingerprint := r.Fingerprint()
+	return h.fingerprint != hex.EncodeToString(fingerprint[:])
 }
 
 // Claim reserves an idempotency key for a job that this node is about to store, and returns nil. If another job already owns the
@@ -143,7 +153,7 @@ func (r *Region) holderOf(text string, key job.Key) (h *Holder, wait bool) {
 		return nil, false
 	}
 	e.Status = cmp.Or(e.Status, job.Queued)
-	return &Holder{ID: id, Status: e.Status, ResultKey: e.ResultKey, payload: e.Payload}, false
+	return &Holder{ID: id, Status: e.Status, ResultKey: e.ResultKey, payload: e.Payload, fingerprint: e.Fingerprint}, false
 }
 
 // Abandon releases the claim of a job that was not stored or was discarded. It also deletes an entry that has been written for the

@@ -52,11 +52,12 @@ func TestMismatch(t *testing.T) {
 	s, a, b := pair(t)
 	first, same, other := a.job("u", "k"), b.job("u", "k"), b.job("u", "k")
 	other.Request.Body = []byte("something else")
+	same.Request.Headers = append(same.Request.Headers, job.Header{Name: "Authorization", Value: "Bearer renewed"})
 	a.mustClaim(first)
 	a.Stored(first)
 	meets := func(status job.Status) {
 		h := b.wantDuplicate(same, first, status)
-		if h.Mismatch(same.Request.Payload()) || !h.Mismatch(other.Request.Payload()) {
+		if h.Mismatch(&same.Request) || !h.Inexact(&same.Request) || !h.Mismatch(&other.Request) {
 			t.Errorf("%s: wrong payload mismatch", status)
 		}
 	}
@@ -65,8 +66,13 @@ func TestMismatch(t *testing.T) {
 	waitForValue(t, s, entryKey(first), map[string]any{"status": "completed"})
 	meets(job.Completed)
 	s.Do("SET", entryKey(first), `{"job_id":"`+first.ID.String()+`"}`)
-	if h := b.wantDuplicate(same, first, job.Queued); h.Mismatch(other.Request.Payload()) {
+	if h := b.wantDuplicate(same, first, job.Queued); h.Mismatch(&other.Request) {
 		t.Error("an entry without a payload hash is a mismatch")
+	}
+	ofV0130 := fmt.Sprintf(`{"job_id":"%s","payload":"%x"}`, first.ID, first.Request.Payload())
+	s.Do("SET", entryKey(first), ofV0130)
+	if h := b.wantDuplicate(same, first, job.Queued); h.Mismatch(&first.Request) || !h.Mismatch(&other.Request) {
+		t.Error("an entry without a fingerprint is not compared by its payload hash")
 	}
 }
 

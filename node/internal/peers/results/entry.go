@@ -30,6 +30,8 @@ type entry struct {
 	// Payload is the request's payload hash, used to detect a different request under the same key. It is empty in entries from
 	// nodes that do not write it.
 	Payload string `json:"payload,omitempty"`
+	// Fingerprint is the request's job.Request.Fingerprint. It is empty in entries from v0.13.0.
+	Fingerprint string `json:"fingerprint,omitempty"`
 }
 
 // result is the JSON value stored for a job's result.
@@ -81,12 +83,21 @@ func nameOf(k job.Key) string {
 // isAmbiguous reports whether a key has the wire hash of a key whose user ID is shorter. See mirror.go.
 func isAmbiguous(k job.Key) bool { return strings.Contains(k.UserID, ":") }
 
+// hashesOf returns the hashes for a request's entry. The fingerprint of a route's call stays unknown: its body may be
+// large, and a node that finds the call only here cannot check the credentials of an inexact repeat.
+func hashesOf(r *job.Request) job.Hashes {
+	if r.Route != "" {
+		return job.Hashes{Payload: r.Payload()}
+	}
+	return r.Hashes()
+}
+
 // entryOf returns the entry for a stored job.
 func (r *Region) entryOf(j *job.Job, status job.Status) entry {
-	key, payload := j.Request.Key(), j.Request.Payload()
+	key, hashes := j.Request.Key(), hashesOf(&j.Request)
 	e := entry{
 		JobID: j.ID.String(), Status: status, RecordedAt: time.Now().UnixMilli(), Source: source, User: userOf(key),
-		Payload: hex.EncodeToString(payload[:]),
+		Payload: hex.EncodeToString(hashes.Payload[:]), Fingerprint: hex.EncodeToString(hashes.Fingerprint[:]),
 	}
 	if r.cfg.Results && status.Ended() {
 		e.ResultKey = r.resultKey(key)

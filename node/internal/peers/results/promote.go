@@ -15,7 +15,8 @@ import (
 
 // promoteScript turns claims into the entries of their jobs. Most of an entry is in its claim already, so a job costs a fifth of the
 // bytes of confirmScript. It returns the number of keys that hold neither the job's claim nor its entry, and so need confirmScript.
-// KEYS: entries. ARGV: the time in Unix ms, and for each key the job id and the payload hash in 32 digits each, followed by the TTL in ms.
+// KEYS: entries. ARGV: the time in Unix ms, and for each key the job id, the payload hash and the fingerprint in
+// 32 digits each, followed by the TTL in ms.
 //
 // It cuts at fixed positions, because patterns or cjson would add a third to its CPU time. A claim ends with its user, if it has one.
 const promoteScript = `
@@ -27,7 +28,8 @@ for i, text in ipairs(redis.call('MGET', unpack(KEYS))) do
   if text and sub(text, 1, 42) == '{"claim":"' .. id then
     local at = string.find(text, ',"user":"', 43, true)
     local user = at and sub(text, at, -2) or ''
-    redis.call('SET', KEYS[i], '{"job_id":"' .. id .. queued .. user .. ',"payload":"' .. sub(arg, 33, 64) .. '"}', 'PX', sub(arg, 65))
+    local hashes = ',"payload":"' .. sub(arg, 33, 64) .. '","fingerprint":"' .. sub(arg, 65, 96)
+    redis.call('SET', KEYS[i], '{"job_id":"' .. id .. queued .. user .. hashes .. '"}', 'PX', sub(arg, 97))
   elseif not text or sub(text, 1, 43) ~= '{"job_id":"' .. id then
     missed = missed + 1
   end

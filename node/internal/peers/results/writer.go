@@ -2,7 +2,6 @@ package results
 
 import (
 	"context"
-	"encoding/hex"
 	"iter"
 	"strconv"
 	"time"
@@ -46,6 +45,8 @@ type record struct {
 	rerun bool
 	// outdated is the name of a result that is deleted if it belongs to an earlier job than stored, or empty.
 	outdated string
+	// hashes are those in the entry of stored, for promotion.
+	hashes string
 	// promotion is the job's argument of promoteScript. It is set with stored if the key probably holds the job's claim.
 	promotion string
 	// resynced is the ID of a finished job that is being resynced. If it is set, the result does not replace an existing result of
@@ -58,6 +59,7 @@ type record struct {
 // weight returns the record's charge against the buffer's budgets.
 func (r record) weight() weight {
 	w := weight{claims: len(r.key) + len(r.entry) + len(r.promotion) + len(r.outdated), results: len(r.resultKey) + len(r.result)}
+	w.claims += len(r.hashes)
 	if r.key == "" {
 		w.results += overhead
 	} else {
@@ -79,8 +81,7 @@ func (r *Region) Stored(j *job.Job) {
 		return
 	}
 	if !rec.rerun {
-		payload := j.Request.Payload()
-		rec.promotion = rec.stored + hex.EncodeToString(payload[:]) + strconv.FormatInt(rec.ttl.Milliseconds(), 10)
+		rec.promotion = rec.stored + rec.hashes + strconv.FormatInt(rec.ttl.Milliseconds(), 10)
 	}
 	r.write(rec)
 }
@@ -150,7 +151,9 @@ func (r *Region) storedRecord(j *job.Job) (record, bool) {
 	rec := record{stored: j.ID.String(), rerun: j.InheritsKey()}
 	if r.hasEntry(j) {
 		left := min(time.Until(time.UnixMilli(j.Deadline)), maxTTL)
-		rec.key, rec.entry, rec.ttl = r.key(key), marshal(r.entryOf(j, job.Queued)), max(left, 0)+r.cfg.TTL
+		e := r.entryOf(j, job.Queued)
+		rec.key, rec.entry, rec.ttl = r.key(key), marshal(e), max(left, 0)+r.cfg.TTL
+		rec.hashes = e.Payload + e.Fingerprint
 	}
 	if rec.rerun && r != nil && r.cfg.Results {
 		rec.outdated = r.resultKey(key)

@@ -29,7 +29,7 @@ func Decide(in, holder job.Snapshot) (_ store.Verdict, takes bool) {
 // blocks reports whether the request of other is a duplicate of s.
 func blocks(s, other job.Snapshot) bool {
 	hold := s.KeyHold(time.Now().UnixMilli())
-	return hold == job.KeyHeld || hold == job.KeyHeldForRepeats && s.Job.Request.Payload() == other.Job.Request.Payload()
+	return hold == job.KeyHeld || (hold == job.KeyHeldForRepeats && s.Job.Request.SameJob(&other.Job.Request))
 }
 
 // Reruns reports whether the job that has a key counts as the redrive of an earlier job with that key, which has the given

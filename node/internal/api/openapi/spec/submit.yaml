@@ -250,7 +250,7 @@ components:
         job_id: {$ref: "#/components/schemas/JobID"}
         status: {$ref: "#/components/schemas/JobStatus"}
         duplicate: {type: boolean, description: The key belongs to an earlier job.}
-        payload_mismatch: {type: boolean, description: The earlier job has a different request.}
+        payload_mismatch: {type: boolean, description: "The earlier job has a different request, apart from credentials, trace headers and the spelling of JSON."}
         result_key: {type: string, description: The result's key in the shared idempotency store.}
         redrive_of: {$ref: "#/components/schemas/JobID"}
         result: {$ref: "#/components/schemas/Result"}
