@@ -7,11 +7,13 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/cancellation"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/retention"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/inbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/proxy"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -34,9 +36,21 @@ type intakeWiring struct {
 func (w *intakeWiring) build(context.Context) error {
 	in := w.newIntake(w.addInboundPacing())
 	w.service = in
+	w.addCredentialRemoval()
 	direct, webhooks := w.newProxy(in), w.newWebhookControl(in)
 	w.register(feature{Name: "intake", Configure: func(c *api.Config) { c.Intake, c.Proxy, c.Webhooks = in, direct, webhooks }})
 	return nil
+}
+
+// addCredentialRemoval removes the credentials of the completed jobs in the history.
+func (w *intakeWiring) addCredentialRemoval() {
+	if s, ok := w.storage.local.(retention.CleanerStore); ok {
+		c := &retention.Cleaner{
+			Store: s, MinAge: defaultCompletedTTL, Remove: routing.RemoveCredentials, Scheduler: w.jobs.scheduler,
+			Logger: w.deps.Logger,
+		}
+		w.register(feature{Name: "credential removal", Run: c.Run})
+	}
 }
 
 // addInboundPacing registers the meter that advertises a submission rate to clients. It returns nil if the feature is off.

@@ -103,7 +103,11 @@ func (c *redriveCommand) redeliver(p *process, node *client.Client, headers map[
 	}
 	defer c.Filter.noteLeftOut(p.stderr, q)
 	defer noteOldest(p.stderr, q)
-	return c.explainFilter(printAll(p.stderr, "webhook", "queued", node.RedriveWebhooks(context.Background(), q, headers), show))
+	err = printAll(p.stderr, "webhook", "queued", node.RedriveWebhooks(context.Background(), q, headers), show)
+	if n := q.Totals.Kept; n > 0 {
+		_, _ = fmt.Fprintf(p.stderr, "%s left out: without stored credentials; see --webhook-header\n", plural(n, "webhook"))
+	}
+	return c.explainFilter(err)
 }
 
 func (c *redriveCommand) print(p *process, r client.Receipt) error {

@@ -40,6 +40,9 @@ func (r *Request) SameJob(other *Request) bool {
 //
 // Nodes store and exchange fingerprints. After a change to the rules, only exact repeats would match the earlier jobs.
 func (r *Request) Fingerprint() PayloadHash {
+	if r.LostCredentials() {
+		return r.Removed().Fingerprint
+	}
 	if r.Attached {
 		return PayloadHash{}
 	}

@@ -22,7 +22,7 @@ func (r *Request) Header(name string) (string, bool) {
 }
 
 // Shown returns the request's headers for display, with secret values redacted.
-func (r *Request) Shown() map[string]string { return shownHeaders(r.Headers) }
+func (r *Request) Shown() map[string]string { return shownHeaders(r.OwnHeaders()) }
 
 func shownHeaders(list []Header) map[string]string {
 	shown := make(map[string]string, len(list))

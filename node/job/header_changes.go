@@ -53,7 +53,7 @@ func (c HeaderChanges) Apply(r *Request) error {
 	if r.WebhookURL != "" {
 		r.WebhookHeaders = replaceHeaders(r.WebhookHeaders, c.WebhookHeaders)
 	}
-	if n := max(len(r.Headers), len(r.WebhookHeaders)); n > maxHeaders {
+	if n := max(len(r.OwnHeaders()), len(r.WebhookHeaders)); n > maxHeaders {
 		return fault.New(fault.Invalid, "headers must be at most %d together with those of the job, got %d", maxHeaders, n)
 	}
 	return nil

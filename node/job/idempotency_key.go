@@ -79,6 +79,9 @@ type PayloadHash [16]byte
 // Payload returns the hash of the request's method, URL or pool, headers and body. The order of the headers and the case of their
 // names do not affect it. Every byte of the body does.
 func (r *Request) Payload() PayloadHash {
+	if r.LostCredentials() {
+		return r.Removed().Payload
+	}
 	if r.Route != "" {
 		return r.routePayload()
 	}

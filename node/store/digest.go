@@ -36,6 +36,7 @@ type Digest struct {
 	IsRecord bool   // job.Job.IsRecord
 	Attached bool   // job.Request.Attached
 	Internal bool   // job.Job.InLedger is false, as for the jobs of a batch
+	Cleaned  bool   // CredentialRemover has processed the job
 	Route    uint32 // a hash of job.Request.Route
 }
 

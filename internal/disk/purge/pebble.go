@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -24,6 +25,9 @@ type Pebble struct {
 	// Kinds holds the first bytes of the keys whose deleted values must leave the disk. The keys themselves may stay, in
 	// tombstones and as table bounds in the manifest.
 	Kinds string
+	// Overwritten holds those of Kinds whose overwritten values must leave the disk too. No tombstone shows where they
+	// are, so all their tables move to the last level.
+	Overwritten string
 }
 
 // Purge removes the values that were deleted before the call from the logs and tables. It returns the bytes that it rewrote.
@@ -77,7 +81,9 @@ func (p Pebble) compactOnce(ctx context.Context, s step) (done bool, err error) 
 		return false, err
 	}
 	last := len(levels) - 1
-	if !slices.ContainsFunc(slices.Concat(levels[:last]...), func(t pebble.SSTableInfo) bool { return t.Properties.NumDeletions > 0 }) {
+	overwritten := strings.IndexByte(p.Overwritten, s.start[0]) >= 0
+	hidesValues := func(t pebble.SSTableInfo) bool { return overwritten || t.Properties.NumDeletions > 0 }
+	if !slices.ContainsFunc(slices.Concat(levels[:last]...), hidesValues) {
 		return true, nil
 	}
 	// A compaction that fills the disk would fail the writes beside it.

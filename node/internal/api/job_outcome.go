@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -28,6 +29,12 @@ func (h *handler) actOnJob(r *http.Request, id job.ID, action string, serve func
 // movedOn reports whether the job has expired or changed its status since the filter selected it.
 func (o jobOutcome) movedOn() bool {
 	return o.status == http.StatusNotFound || o.status == http.StatusConflict
+}
+
+// lacksCredentials reports whether the job has lost credentials that the request does not replace. Only the text shows
+// that, because the response may come from another node.
+func (o jobOutcome) lacksCredentials() bool {
+	return o.status == http.StatusConflict && strings.Contains(o.String(), intake.CredentialsRemoved)
 }
 
 // relay makes a rejection the response to the whole request.

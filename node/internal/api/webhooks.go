@@ -123,7 +123,7 @@ func (h *handler) redeliverPage(w http.ResponseWriter, r *http.Request, filter j
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	queued := []string{}
+	queued, kept := []string{}, 0
 	var oldest int64
 	for _, j := range h.notRedelivered(r.Context(), found, filter.query.Webhook) {
 		o := h.actOnJob(r, j.id, "webhook/redrive?webhook="+string(filter.query.Webhook), d.redeliver)
@@ -131,17 +131,19 @@ func (h *handler) redeliverPage(w http.ResponseWriter, r *http.Request, filter j
 		case o.status == http.StatusAccepted:
 			queued = append(queued, j.summary.JobID)
 			oldest = earlier(oldest, j.summary.CreatedAt)
+		case o.lacksCredentials():
+			kept++
 		case o.movedOn() && !missesHeaders:
 		case len(queued) > 0:
 			found.next = cursorAt(j.id)
-			return writeJSON(w, http.StatusOK, changePage{Queued: queued, OldestCreatedAt: oldest, pageEnd: found.end()})
+			return writeJSON(w, http.StatusOK, changePage{Queued: queued, Kept: kept, OldestCreatedAt: oldest, pageEnd: found.end()})
 		case missesHeaders:
 			return h.fail(w, r, fault.New(fault.Unavailable, "the delivery of job %s is in flight with its old headers", j.id))
 		default:
 			return o.relay(w)
 		}
 	}
-	return writeJSON(w, http.StatusOK, changePage{Queued: queued, OldestCreatedAt: oldest, pageEnd: found.end()})
+	return writeJSON(w, http.StatusOK, changePage{Queued: queued, Kept: kept, OldestCreatedAt: oldest, pageEnd: found.end()})
 }
 
 func (h *handler) redeliveryFilterOf(r *http.Request, changes job.HeaderChanges) (jobFilter, error) {

@@ -18,6 +18,8 @@ func (s *Store) Rewrite(ctx context.Context, j *job.Job) error {
 			return nil, store.ErrStale
 		}
 		c.durable = s.wal.syncMode
+		now.Job = j
+		c.replaceDigest(now) // it may have new credentials
 		return nil, s.setRecord(c, appendID(nil, kindJob, j.ID), j, 0)
 	})
 	return err

@@ -53,6 +53,9 @@ const (
 	// metaIndexed is 1 once every ended job has a digest. See loadIndexed for metaSequenceCopy.
 	metaIndexed      = "indexed"
 	metaSequenceCopy = "indexed-orders"
+	// metaOverwritten differs from metaPurged while the disk may have an overwritten job record.
+	metaOverwritten = "overwritten"
+	metaPurged      = "purged"
 )
 
 func appendID(b []byte, kind byte, id job.ID) []byte { return append(append(b, kind), id[:]...) }

@@ -2,7 +2,9 @@ package pebblestore
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
+	"math/rand/v2"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -26,11 +28,34 @@ func (w write) deletesContent() bool {
 func (s *Store) purgeLoop() {
 	ctx, cancel := s.untilClosing(context.Background())
 	defer cancel()
-	database := purge.Pebble{DB: s.db, FS: s.logs, Dir: s.volume.dir, Kinds: contentKinds}
 	s.committer.purges.Run(ctx, s.volume.logger, func(ctx context.Context) (int64, error) {
 		if s.volume.writesBlocked() {
 			return 0, errWritesBlocked
 		}
-		return database.Purge(ctx)
+		return s.purge(ctx)
 	})
+}
+
+// markOverwrite makes the next purge remove the job records that c replaces, even after a crash.
+func (c *change) markOverwrite() {
+	c.set(metaKey(metaOverwritten), binary.AppendUvarint(nil, rand.Uint64())) //nolint:gosec // it only has to differ
+}
+
+// purge runs one purge, and returns its cost.
+func (s *Store) purge(ctx context.Context) (cost int64, err error) {
+	database := purge.Pebble{DB: s.db, FS: s.logs, Dir: s.volume.dir, Kinds: contentKinds}
+	overwritten, err := s.meta(metaOverwritten)
+	purged, purgedErr := s.meta(metaPurged)
+	if err == nil && purgedErr == nil && overwritten == purged {
+		return database.Purge(ctx)
+	}
+	database.Overwritten = string(kindJob)
+	cost, err = database.Purge(ctx)
+	if err != nil {
+		return cost, err
+	}
+	c := s.newChange()
+	c.set(metaKey(metaPurged), binary.AppendUvarint(nil, overwritten))
+	_, err = s.commit(ctx, c)
+	return cost, err
 }

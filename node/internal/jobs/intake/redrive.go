@@ -56,6 +56,9 @@ func (in *Intake) RedriveEdited(
 			return Receipt{}, err
 		}
 	}
+	if err := checkRemoved(id, &request); err != nil {
+		return Receipt{}, err
+	}
 	request.BatchLine = nil // the batch keeps the first result
 	return in.submitRerun(ctx, old, &request, again)
 }
@@ -128,6 +131,9 @@ func (in *Intake) Redeliver(ctx context.Context, id job.ID) error {
 	}
 	if state := s.Webhook.Phase(); !state.Settled() {
 		return notSettled(id, state)
+	}
+	if err := checkRemovedFromWebhook(s.Job); err != nil {
+		return err
 	}
 	return in.requeueDelivery(ctx, s.Job)
 }

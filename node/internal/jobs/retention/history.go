@@ -85,7 +85,7 @@ func (h *History) Trim(ctx context.Context, limit, lacking int64) (freed bool, _
 	}
 	var all tally
 	completed := make(map[bool]int) // by isOwn
-	err := h.each(ctx, func(d store.Digest) bool {
+	err := eachInHistory(ctx, h.Store, h.MinAge, func(d store.Digest) bool {
 		if all.add(d); !d.KeptAsFailed() {
 			completed[h.isOwn(d)]++
 		}
@@ -155,7 +155,7 @@ func (h *History) isOwn(d store.Digest) bool { return d.ID.NodeTag() == h.Self }
 // delete deletes the jobs for which wanted returns true, oldest first, and adds each to gone.
 func (h *History) delete(ctx context.Context, gone *tally, wanted func(store.Digest) bool) (err error) {
 	var ids []job.ID
-	readErr := h.each(ctx, func(d store.Digest) bool {
+	readErr := eachInHistory(ctx, h.Store, h.MinAge, func(d store.Digest) bool {
 		if wanted(d) {
 			gone.add(d)
 			ids = append(ids, d.ID)
@@ -169,11 +169,11 @@ func (h *History) delete(ctx context.Context, gone *tally, wanted func(store.Dig
 	return cmp.Or(err, readErr, h.Store.Delete(ctx, ids))
 }
 
-// each calls visit for the jobs of the history, oldest first, until it returns false.
-func (h *History) each(ctx context.Context, visit func(store.Digest) bool) error {
+// eachInHistory calls visit for the jobs of the history, oldest first, until it returns false.
+func eachInHistory(ctx context.Context, s store.Indexer, minAge time.Duration, visit func(store.Digest) bool) error {
 	now := time.Now()
-	youngest := now.Add(-h.MinAge)
-	for d, err := range h.Store.Digests(ctx) {
+	youngest := now.Add(-minAge)
+	for d, err := range s.Digests(ctx) {
 		if err != nil || d.ID.Time().After(youngest) {
 			return err
 		}

@@ -13,6 +13,9 @@ import (
 //
 // As in SameCaller, cookies count only if nothing else identifies the caller, because an SDK's cookie jar gains some over time.
 func CallerOf(q *job.Request) string {
+	if q.LostCredentials() {
+		return removedIdentity(q).caller
+	}
 	key := sigv4.Identity(apiKeyOf(q))
 	others := job.Request{URL: q.URL, Headers: slices.DeleteFunc(slices.Clone(q.Headers), func(h job.Header) bool {
 		return isCookie(h) || IsKeyPlaces(h)

@@ -25,6 +25,9 @@ var balancerCookies = []string{
 
 // CredentialsOf returns the credentials in a job's headers. They are empty if the request was withheld and has lost its Call.
 func CredentialsOf(q *job.Request) Credentials {
+	if q.LostCredentials() {
+		return removedIdentity(q).inHeaders
+	}
 	if q.Withheld == nil {
 		return credentialsIn(q.Headers, "", apiKeyOf(q))
 	}
@@ -64,8 +67,8 @@ var ErrOtherCaller = fault.New(fault.Mismatch,
 //
 // A repeat with an API key, in any header, may have further cookies, because an SDK's cookie jar can gain some between two tries.
 func SameCaller(first, repeat *job.Request) bool {
-	key := apiKeyOf(first)
-	if key != apiKeyOf(repeat) || !withQuery(repeat).Include(withQuery(first)) {
+	key := apiKeyHash(first)
+	if key != apiKeyHash(repeat) || !withQuery(repeat).Include(withQuery(first)) {
 		return false
 	}
 	withoutCookies := *repeat
@@ -80,6 +83,9 @@ func SameCaller(first, repeat *job.Request) bool {
 
 // withQuery returns the credentials in the headers and the URL of a request that is not withheld.
 func withQuery(q *job.Request) Credentials {
+	if q.LostCredentials() {
+		return removedIdentity(q).all
+	}
 	_, query, _ := strings.Cut(q.URL, "?")
 	return credentialsIn(q.Headers, query, apiKeyOf(q))
 }

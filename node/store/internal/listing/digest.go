@@ -38,6 +38,7 @@ const (
 	flagRecord   = 4
 	flagAttached = 8
 	flagInternal = 16
+	flagCleaned  = 32
 
 	// jobOverhead is about what a store needs for a job besides its text and bodies.
 	jobOverhead = 600
@@ -121,6 +122,12 @@ func (d Digest) WithWebhook(state job.WebhookState) Digest {
 	return d
 }
 
+// Cleaned sets store.Digest.Cleaned in place, and returns d.
+func (d Digest) Cleaned() Digest {
+	d[atFlags] |= flagCleaned
+	return d
+}
+
 // Valid reports whether the other methods can read d.
 func (d Digest) Valid() bool {
 	return len(d) >= atText && len(d) >= atText+int(d[atReasonLen]) && int(d[atWebhook]) < len(webhookStates)
@@ -133,6 +140,7 @@ func (d Digest) Decode(id job.ID) store.Digest {
 		Tenant: binary.BigEndian.Uint64(d[atTenant:]), Bytes: int64(binary.BigEndian.Uint32(d[atBytes:])),
 		Status: d.status(), Webhook: d.webhook(), Key: binary.BigEndian.Uint64(d[atKey:]), IsRecord: d[atFlags]&flagRecord != 0,
 		Attached: d[atFlags]&flagAttached != 0, Internal: d[atFlags]&flagInternal != 0, Route: binary.BigEndian.Uint32(d[atRoute:]),
+		Cleaned: d[atFlags]&flagCleaned != 0,
 	}
 }
 
