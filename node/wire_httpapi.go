@@ -72,6 +72,7 @@ func (w *apiWiring) build(context.Context) error {
 	if local, ok := w.storage.local.(store.Deleter); ok {
 		c.Delete = jobDeleter{local, w.storage, w.jobs}.delete
 	}
+	c.KeptKeys, _ = w.storage.local.(api.KeptKeys)
 	if w.storage.replicator != nil {
 		c.AbsentHolders = w.storage.replicator.AbsentHolders
 	}

@@ -168,6 +168,7 @@ func (w *storageWiring) newHistory() (history *retention.History) {
 			Store: s, MinAge: defaultCompletedTTL, MaxCompleted: retention.MaxCompleted, Self: w.cfg.nodeTag(),
 			Logger: w.deps.Logger,
 		}
+		history.Keys, _ = w.local.(store.KeyKeeper)
 	}
 	w.gauge("aquifer_history_jobs", "Finished jobs that are kept beyond their minimum retention.",
 		func() float64 { return float64(history.Jobs()) })

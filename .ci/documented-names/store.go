@@ -38,6 +38,7 @@ var (
 		store.PayloadReader
 		store.Indexer
 	} = historyOptions(nil)
+	_ store.KeyKeeper         = (*pebblestore.Store)(nil)
 	_ store.CredentialRemover = (*pebblestore.Store)(nil)
 
 	_ func(*sqlitestore.Store) int64 = (*sqlitestore.Store).ReusableBytes

@@ -12,6 +12,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // submitCommand submits one job, from flags or from JSON, or a file of jobs.
@@ -84,6 +85,8 @@ func (c *submitCommand) Run(p *process, node *client.Client) error {
 		return &exitError{code: exitUsage} // the key belongs to a different job, which printReceipt has reported
 	case !c.Wait:
 		return nil
+	case receipt.JobGone && receipt.Status == job.Completed:
+		return nil // it has run, and printReceipt has said so
 	case c.Observe:
 		return follow(p.stdout, node.Observe(context.Background(), receipt.JobID, fromStart), c.JSON, c.nodeFlags)
 	case s.WebhookURL != "":
@@ -117,6 +120,8 @@ func (c *submitCommand) printReceipt(p *process, r client.Receipt) error {
 	switch {
 	case r.PayloadMismatch:
 		note = fmt.Sprintf("nothing new accepted: the key belongs to a %s job with a different request", r.Status)
+	case r.JobGone:
+		note = fmt.Sprintf("nothing new accepted: the key belongs to a %s job that the node has deleted for room", r.Status)
 	case r.Duplicate:
 		note = fmt.Sprintf("nothing new accepted: the key belongs to this job, which is %s", r.Status)
 	case c.Wait:

@@ -234,6 +234,9 @@ func (f *fileSubmitter) record(j fileJob, r client.BatchResult) error {
 	default:
 		f.accepted++
 	}
+	if f.Wait && r.Receipt.JobGone {
+		return f.results.printGone(line, r.Receipt)
+	}
 	if f.Wait {
 		f.results.add(line, r.Receipt.JobID)
 		return nil

@@ -159,3 +159,21 @@ func TestFileSubmissionKeepsTheOrderOfAKey(t *testing.T) {
 		})
 	}
 }
+
+func TestFileSubmissionGoesOnAfterAJobThatIsGone(t *testing.T) {
+	c, err := client.New("http://node.test", client.InProcess(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = fmt.Fprint(w, `{"results":[{"http_status":200,"response":{"job_id":"a","status":"completed","job_gone":true}}]}`)
+	})))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var stdout, stderr strings.Builder
+	p := &process{stdout: &stdout, stderr: &stderr}
+	f := &fileSubmitter{submitCommand: &submitCommand{Wait: true}, process: p, node: c, results: newResultPrinter(c, p)}
+	line := `{"user_id":"u","idempotent_key":"1","method":"GET","url":"http://target.test/"}` + "\n"
+	f.file, _ = openJobFile(bufio.NewReader(strings.NewReader(line)))
+	err = f.submitLines()
+	if f.results.close(); err != nil || f.results.completed != 1 || !strings.Contains(stdout.String(), `"job_gone"`) {
+		t.Errorf("got %v and %d completed jobs, with %s%s", err, f.results.completed, &stdout, &stderr)
+	}
+}

@@ -80,6 +80,21 @@ func (w *resultPrinter) print(line int, id string, j client.Job, waitErr error) 
 	}{line, j})
 }
 
+// printGone prints a duplicate whose job has run, and was deleted for room.
+func (w *resultPrinter) printGone(line int, r client.Receipt) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if r.Status == job.Completed {
+		w.completed++
+	} else {
+		w.failed++
+	}
+	return printJSON(w.out, struct {
+		Line int `json:"line"`
+		client.Receipt
+	}{line, r})
+}
+
 // err returns the error that has ended the waits, or nil.
 func (w *resultPrinter) err() error { return context.Cause(w.ctx) }
 

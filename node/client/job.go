@@ -50,6 +50,9 @@ type Job struct {
 	FinalURL          string `json:"final_url,omitzero"`           // where redirects have led, with secrets redacted; empty in a list
 
 	Progress Progress `json:"progress,omitzero"`
+
+	// JobGone is set only by Map; see Receipt.JobGone. Such a job has only JobID, Status, UserID and IdempotentKey.
+	JobGone bool `json:"job_gone,omitzero"`
 }
 
 // Progress divides the time since a job was accepted into waiting and running.

@@ -51,6 +51,8 @@ type Receipt struct {
 	Duplicate bool `json:"duplicate,omitzero"`
 	// PayloadMismatch is true if the existing job has a different payload.
 	PayloadMismatch bool `json:"payload_mismatch,omitzero"`
+	// JobGone is true if the existing job has run, and the node has deleted it for room. JobID then gets NotFound.
+	JobGone bool `json:"job_gone,omitzero"`
 	// ResultKey is the key of the existing job's result in the shared idempotency store. It is empty if the result is not
 	// there.
 	ResultKey string `json:"result_key,omitzero"`

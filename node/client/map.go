@@ -91,6 +91,7 @@ type mapper struct {
 
 	ids       []string         // of the unfinished jobs, in the order in which they are requested
 	positions map[string][]int // of each of ids; an idempotency key may be repeated
+	gone      map[string]Job   // those of ids that the node has deleted
 	spool     spool
 	turn      int
 
@@ -162,6 +163,7 @@ func (m *mapper) collect(ctx context.Context) error {
 	n := min(len(m.ids), job.MaxBatchJobs)
 	asked := m.ids[:n]
 	page := m.client.readPage(ctx, asked, timeout)
+	m.addGone(&page, asked)
 	m.ids = slices.Concat(m.ids[n:], asked)
 	finished, err := m.settle(asked, page)
 	if err != nil {

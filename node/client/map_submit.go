@@ -88,6 +88,9 @@ func (m *mapper) submit(ctx context.Context) error {
 		m.submitting = outage{}
 	}
 	for i, r := range results {
+		if r.Receipt.JobGone {
+			m.recordGone(batch[i], r.Receipt)
+		}
 		m.record(batch[i].position, r)
 	}
 	return m.postpone(rejections)

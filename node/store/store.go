@@ -127,6 +127,8 @@ type Holder struct {
 	OnlyRepeats bool
 	// Fingerprint is the job's job.Request.Fingerprint if OnlyRepeats is set, and otherwise zero.
 	Fingerprint job.PayloadHash
+	// Gone is the job's final status if a KeyKeeper has evicted the job, and otherwise empty.
+	Gone job.Status
 }
 
 // Hashes returns what is known of the job's request.

@@ -13,7 +13,7 @@ import pytest
 
 import aquifer
 from aquifer import _steps
-from conftest import Connect, run_node
+from conftest import TOKEN, Connect, run_node
 from servers import PATIENCE, Proxy, Reply, Target
 
 
@@ -202,3 +202,21 @@ def test_wait_gets_shorter_behind_an_impatient_gateway(job: aquifer.Submission, 
     with aquifer.Client(f"127.0.0.1:{node_port}", http_client=http) as client:
         assert client.wait(client.submit(**job)["job_id"])["status"] == "completed"
     assert asked[0] > asked[1]
+
+
+def test_map_goes_on_after_a_job_that_is_gone(proxy: Proxy, job: aquifer.Submission) -> None:
+    gone = {"job_id": "01" * 16, "status": "completed", "duplicate": True, "job_gone": True}
+
+    class Evicting(httpx2.HTTPTransport):
+        def handle_request(self, request: httpx2.Request) -> httpx2.Response:
+            response = super().handle_request(request)
+            if request.url.path != "/jobs/batch":
+                return response
+            body = json.loads(response.read())
+            body["results"][1] = {"http_status": 200, "response": gone}
+            return httpx2.Response(200, json=body)
+
+    with aquifer.Client(proxy.url, token=TOKEN, http_client=httpx2.Client(transport=Evicting())) as evicting:
+        results = list(evicting.map(rows(job, 3)))
+    assert keys(iter(results)) == [0, 1, 2]
+    assert [result.get("job_gone", False) for result in results] == [False, True, False]

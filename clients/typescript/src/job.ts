@@ -76,6 +76,8 @@ export interface Receipt {
   duplicate?: boolean;
   /** The earlier job has a different request. */
   payload_mismatch?: boolean;
+  /** The earlier job has run, and the node has deleted it for room. */
+  job_gone?: boolean;
   result_key?: string;
   redrive_of?: string;
   result?: Result;
@@ -85,6 +87,8 @@ export interface Receipt {
 
 /** A stored job. Secrets in its URLs and headers are redacted. */
 export interface Job {
+  /** Only `map` sets it, as in a `Receipt`. The job then has only `job_id`, `status`, `user_id` and `idempotent_key`. */
+  job_gone?: boolean;
   job_id: string;
   status: JobStatus;
   user_id: string;

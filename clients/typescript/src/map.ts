@@ -56,6 +56,8 @@ export class Mapper {
   #sendAt = 0;
   /** The positions of each job. An idempotency key may be repeated. */
   readonly #unfinished = new Map<string, number[]>();
+  /** Those that the node has deleted, as map yields them. */
+  readonly #gone = new Map<string, Job>();
   readonly #counts = { submitted: 0, finished: 0, failed: 0 };
   #warned = "";
   #rejection: unknown;
@@ -164,8 +166,12 @@ export class Mapper {
     this.#unsent.splice(0, batch.length, ...batch.filter((_, i) => isRejection(results[i])));
     if (this.#unsent.length === 0) this.#batchJobs = MAX_IDS;
     if (rejections.length < batch.length) this.#submitting = outage(this.#restartMs);
-    for (const [i, { position }] of batch.entries()) {
+    for (const [i, { position, text }] of batch.entries()) {
       const result = results[i];
+      if (result && !(result instanceof AquiferError) && result.job_gone) {
+        const [{ job_id, status }, { user_id, idempotent_key }] = [result, JSON.parse(text)];
+        this.#gone.set(job_id, { job_id, status, user_id, idempotent_key, job_gone: true } as Job);
+      }
       if (result && !isRejection(result)) this.#record(position, result);
     }
     this.#postpone(rejections);
@@ -212,7 +218,9 @@ export class Mapper {
     throwIfAborted(this.#options.signal);
     this.#failure = undefined;
     for (const id of ids) {
-      const [positions, job, error] = [this.#unfinished.get(id), page.jobs.get(id), page.errors.get(id)];
+      const job = page.jobs.get(id) ?? this.#gone.get(id);
+      const [positions, error] = [this.#unfinished.get(id), page.errors.get(id)];
+      this.#gone.delete(id);
       if (!positions) continue;
       this.#unfinished.delete(id);
       if (job) {

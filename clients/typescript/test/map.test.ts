@@ -142,3 +142,22 @@ test("an abort ends a map whose input blocks, and a bad ID fails only its own wa
     ["rejected", "fulfilled"],
   );
 });
+
+test("map goes on after a job that is gone", async () => {
+  const target = endpoint();
+  echo(target);
+  const gone = { job_id: "01".repeat(16), status: "completed", duplicate: true, job_gone: true };
+  const evicting: typeof fetch = async (url, init) => {
+    const response = await fetch(url, init);
+    if (!String(url).endsWith("/jobs/batch")) return response;
+    const body = (await response.json()) as { results: unknown[] };
+    body.results[1] = { http_status: 200, response: gone };
+    return Response.json(body);
+  };
+  const jobs = await collect(new Client(node, { token: TOKEN, fetch: evicting }).map(rows(target, 3)));
+  assert.deepEqual(keys(jobs), [0, 1, 2]);
+  assert.deepEqual(
+    jobs.map((job) => job.job_gone),
+    [undefined, true, undefined],
+  );
+});

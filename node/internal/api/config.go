@@ -111,6 +111,8 @@ type Config struct {
 	// Delete deletes finished jobs of this node, given with their idempotency keys. It skips a job that has work left.
 	// If Delete is nil, deletions are rejected.
 	Delete func(ctx context.Context, jobs map[job.ID]job.Key) error
+	// KeptKeys is nil if the store keeps no idempotency key without its job.
+	KeptKeys KeptKeys
 	// Webhooks drops and redelivers the webhooks of this node.
 	Webhooks webhookControl
 	// Delivery gives the retries of a job that sets none. It may be nil.

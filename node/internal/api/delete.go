@@ -72,7 +72,9 @@ func (h *handler) deletePage(w http.ResponseWriter, r *http.Request, filter jobF
 		return h.fail(w, r, err)
 	}
 	// An empty page is sent too, because only the deletion reports every node that may have finished jobs.
-	got, err := h.deleteCopies(r.Context(), deletion{IDs: found.ids()}, h.regionsShareJobs())
+	q := deletion{IDs: found.ids(), User: filter.query.UserID}
+	q.AllKeptKeys = filter.selectsKeptKeys() && found.next.IsZero() // on the last page, after all jobs that could leave one
+	got, err := h.deleteCopies(r.Context(), q, h.regionsShareJobs())
 	if err == nil && len(got.Skipped) > 0 && len(got.Deleted) > 0 {
 		err = h.omitListed(r.Context(), filter, got.Deleted)
 	}

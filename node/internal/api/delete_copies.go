@@ -27,6 +27,8 @@ type deletion struct {
 	IDs   []job.ID     `cbor:"1,keyasint"`
 	User  string       `cbor:"2,keyasint"` // unless empty, the jobs of other users count as not found
 	Scope fanout.Scope `cbor:"3,keyasint"`
+	// AllKeptKeys also frees the user's idempotency keys that have outlasted their jobs. v0.13.0 keeps none.
+	AllKeptKeys bool `cbor:"6,keyasint,omitempty"`
 
 	Result  deletionResult `cbor:"4,keyasint"`
 	Failure string         `cbor:"5,keyasint"` // the peer's own error
@@ -127,8 +129,8 @@ func (h *handler) deleteLocal(ctx context.Context, q deletion) (deletionResult, 
 			keys[id] = s.Job.Request.Key()
 		}
 	}
-	if len(keys) == 0 {
-		return got, nil
+	if err := h.freeKeptKeys(ctx, q, got.Deleted); err != nil || len(keys) == 0 {
+		return got, err
 	}
 	err := h.Delete(ctx, keys)
 	for id := range keys {

@@ -20,6 +20,7 @@ type receipt struct {
 	Status          job.Status `json:"status"`
 	Duplicate       bool       `json:"duplicate,omitempty"`
 	PayloadMismatch bool       `json:"payload_mismatch,omitempty"`
+	JobGone         bool       `json:"job_gone,omitempty"`
 	ResultKey       string     `json:"result_key,omitempty"`
 	RedriveOf       string     `json:"redrive_of,omitempty"`
 	// Result is set for a duplicate /proxy request whose job has finished.
@@ -29,14 +30,19 @@ type receipt struct {
 
 const cancelledKeyWarning = "the job with this idempotent_key was cancelled and will not run; redrive it or use a new key"
 
+const jobGoneWarning = "the job with this idempotent_key has run, and the node has deleted it and its result for room"
+
 func receiptOf(got intake.Receipt) receipt {
 	var warnings []string
 	if got.Cancelled {
 		warnings = []string{cancelledKeyWarning}
 	}
+	if got.JobGone {
+		warnings = []string{jobGoneWarning}
+	}
 	return receipt{
 		JobID: got.ID.String(), Status: got.Status, Duplicate: got.Duplicate, PayloadMismatch: got.PayloadMismatch, ResultKey: got.ResultKey,
-		Warnings: warnings,
+		JobGone: got.JobGone, Warnings: warnings,
 	}
 }
 

@@ -22,6 +22,13 @@ var ErrElsewhere = errors.New("the job is on another node")
 // repeat handles a request whose idempotency key already has a job. It returns the outcome of a finished job whose client waits.
 func (w *waiter) repeat(ctx context.Context, first intake.Receipt, q *job.Request) (*relay.Response, error) {
 	id := first.ID
+	switch {
+	case first.JobGone && w.async:
+		return nil, nil
+	case first.JobGone:
+		return nil, fault.New(fault.Conflict,
+			"the Idempotency-Key belongs to job %s, which has run; the node has deleted its response for room", id)
+	}
 	s, err := w.service.cfg.Store.Get(ctx, id)
 	switch elsewhere := errors.Is(err, store.ErrNotFound); {
 	case elsewhere && w.async && !first.Inexact: // otherwise only the job's node can compare the credentials

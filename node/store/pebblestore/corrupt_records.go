@@ -98,7 +98,8 @@ func describeKey(key []byte) (what string, id job.ID) {
 // wellFormed reports whether a key has the right length for its kind. Queue keys vary in length, and laneReader validates them.
 func wellFormed(key []byte) bool {
 	switch key[0] {
-	case kindJob, kindState, kindAttempt, kindWebhook, kindPayload, kindFlushed, kindOffer, kindKept, kindDigest, kindUnsuccessful:
+	case kindJob, kindState, kindAttempt, kindWebhook, kindPayload, kindFlushed, kindOffer, kindKept, kindDigest, kindUnsuccessful,
+		kindKeptKey:
 		return len(key) == 1+idLen
 	case kindDeadline, kindExpiry:
 		return len(key) == 1+timeLen+idLen

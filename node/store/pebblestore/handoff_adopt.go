@@ -71,6 +71,9 @@ func (s *Store) claimKey(ctx context.Context, in job.Snapshot, owners *keyOwners
 	rival, taken := owners.jobs[hash]
 	if !taken {
 		holder, err := s.holder(ctx, hash)
+		if holder.Gone != "" && !keyclaim.TakesKeptKey(in, holder.ID) {
+			return store.Adopted, nil
+		}
 		if taken = err == nil && !holder.ID.IsZero() && holder.ID != in.Job.ID; taken {
 			rival, err = s.snapshot(holder.ID)
 		}

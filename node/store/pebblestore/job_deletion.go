@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/store/internal/keyclaim"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/listing"
 )
 
@@ -19,6 +20,8 @@ type removal struct {
 	expiryEntry
 	payload      bool // the full response body may still be stored
 	unsuccessful bool // see listing.Digest.Unsuccessful
+	evict        bool
+	keptKey      *store.KeptKey // what remains of an evicted job if it owns its key, or nil
 	userID       string
 	moves        int
 	bytes        int // size of the request body
@@ -28,12 +31,17 @@ type removal struct {
 
 // Delete deletes finished jobs before they expire. It implements store.Deleter.
 func (s *Store) Delete(ctx context.Context, ids []job.ID) error {
+	return s.deleteEarly(ctx, ids, false)
+}
+
+// deleteEarly is Evict if evict is set, and otherwise Delete.
+func (s *Store) deleteEarly(ctx context.Context, ids []job.ID, evict bool) error {
 	s.multiLockMu.Lock()
 	defer s.multiLockMu.Unlock()
 	for chunk := range slices.Chunk(ids, expireChunk) {
 		entries, err := s.expiryEntries(ctx, chunk)
 		if err == nil {
-			_, err = s.deleteJobs(ctx, entries)
+			_, err = s.deleteJobs(ctx, entries, evict)
 		}
 		if err != nil {
 			return err
@@ -62,11 +70,11 @@ func (s *Store) expiryEntries(ctx context.Context, ids []job.ID) (entries []expi
 
 // deleteJobs atomically deletes jobs and returns their number. It skips a job that is corrupt or whose redelivery was queued in
 // the meantime. The caller must hold multiLockMu.
-func (s *Store) deleteJobs(ctx context.Context, entries []expiryEntry) (int, error) {
+func (s *Store) deleteJobs(ctx context.Context, entries []expiryEntry, evict bool) (int, error) {
 	held := s.newBatchLocks()
 	c := s.newChange()
 	c.unlock = held.unlock
-	list, err := s.prepareRemovals(ctx, held, entries)
+	list, err := s.prepareRemovals(ctx, held, entries, evict)
 	for _, r := range list {
 		err = errors.Join(err, s.deleteJob(c, r))
 	}
@@ -80,13 +88,15 @@ func (s *Store) deleteJobs(ctx context.Context, entries []expiryEntry) (int, err
 }
 
 // prepareRemovals locks the jobs and their idempotency keys, and reads the records needed to delete them, one key kind at a time.
-func (s *Store) prepareRemovals(ctx context.Context, held batchLocks, entries []expiryEntry) ([]*removal, error) {
+func (s *Store) prepareRemovals(
+	ctx context.Context, held batchLocks, entries []expiryEntry, evict bool,
+) ([]*removal, error) {
 	list := make([]*removal, len(entries))
 	for i, x := range entries {
 		if err := held.jobs.lock(ctx, x.id); err != nil {
 			return nil, err
 		}
-		list[i] = &removal{expiryEntry: x}
+		list[i] = &removal{expiryEntry: x, evict: evict}
 	}
 	list, err := s.filterReadable(ctx, list, s.readDelivery)
 	if err != nil {
@@ -158,7 +168,12 @@ func (s *Store) readRequest(get lookup, r *removal) error {
 	if err == nil {
 		r.userID, r.moves, r.bytes, r.hash = j.Request.UserID, j.Moves, len(j.Request.Body), j.Request.Key().Hash()
 		_ = get(appendID(nil, kindDigest, r.id), func(value []byte) error { // List skips a digest without a job
-			r.unsuccessful = !listing.Digest(value).Valid() || listing.Digest(value).Unsuccessful()
+			digest := listing.Digest(value)
+			r.unsuccessful = !digest.Valid() || digest.Unsuccessful()
+			if r.evict && digest.Valid() {
+				d := digest.Decode(r.id)
+				r.keptKey = keyclaim.Keep(j, d.Status, d.KeyUntil)
+			}
 			return nil
 		})
 	}
@@ -184,7 +199,11 @@ func (s *Store) deleteJob(c *change, r *removal) error {
 	if r.unsuccessful {
 		c.remove(appendID(buf[:0], kindUnsuccessful, r.id))
 	}
-	if r.ownsKey {
+	if r.ownsKey && r.keptKey != nil {
+		if err := s.setRecord(c, appendID(buf[:0], kindKeptKey, r.id), r.keptKey, 0); err != nil {
+			return err
+		}
+	} else if r.ownsKey {
 		c.remove(appendKey(buf[:0], r.hash))
 	}
 	if s.ledger.enabled {

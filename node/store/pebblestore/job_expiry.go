@@ -55,7 +55,7 @@ func (s *Store) expireFromCursor(ctx context.Context, now time.Time, limit int) 
 		if err != nil || len(expired) == 0 {
 			return removed, err
 		}
-		n, err := s.deleteJobs(ctx, expired)
+		n, err := s.deleteJobs(ctx, expired, false)
 		if err != nil {
 			return removed, err
 		}

@@ -213,7 +213,7 @@ func (s *Store) holder(ctx context.Context, key job.KeyHash) (keyEntry, error) {
 		err = s.get(appendID(buf[:0], kindJob, h.ID), func([]byte) error { return nil })
 	}
 	if errors.Is(err, store.ErrNotFound) {
-		return keyEntry{}, nil
+		return s.keptEntry(h.ID)
 	}
 	if err == nil {
 		// After the store has failed, the job may be visible without having reached the disk.
@@ -229,8 +229,11 @@ func (s *Store) holder(ctx context.Context, key job.KeyHash) (keyEntry, error) {
 // heldForRepeats returns the entry of a job that holds its key only for repeats.
 func (s *Store) heldForRepeats(h store.Holder) (keyEntry, error) {
 	j, _, err := s.getJob(h.ID)
+	if errors.Is(err, store.ErrNotFound) {
+		return s.keptEntry(h.ID)
+	}
 	if err != nil {
-		return keyEntry{}, ignoreNotFound(err)
+		return keyEntry{}, err
 	}
 	h.OnlyRepeats, h.Fingerprint = true, j.Request.Fingerprint()
 	return keyEntry{Holder: h, held: true}, nil

@@ -18,6 +18,7 @@ const (
 	kindLedger       byte = 'g' // sequence number -> ledger entry
 	kindJob          byte = 'j' // id -> job, as accepted
 	kindKey          byte = 'k' // idempotency key hash -> id, payload hash
+	kindKeptKey      byte = 'K' // id -> store.KeptKey of an evicted job
 	kindQueue        byte = 'l' // queue kind, tenant, target, 0, sequence number -> id
 	kindMeta         byte = 'm' // name -> number
 	kindOrdered      byte = 'n' // hash of user and order key, job.Job.OrderSeq, id -> execute_after

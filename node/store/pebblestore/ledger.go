@@ -187,7 +187,7 @@ func (s *Store) clearChunk(ctx context.Context, ids []job.ID) (int, error) {
 	if _, err := s.commit(ctx, c); err != nil {
 		return 0, err
 	}
-	return s.deleteJobs(ctx, settled)
+	return s.deleteJobs(ctx, settled, false)
 }
 
 // selectSettled returns the flushed jobs whose webhook deliveries are not pending. It also removes the flushed marks of jobs that

@@ -33,6 +33,7 @@ type database struct {
 	changed      bool            // the latest transaction changed a row
 	deleted      bool            // the latest transaction deleted a row
 	hasOrdered   bool            // the table ordered is known to exist
+	hasKeptKeys  bool            // the table kept_keys exists
 	corrupt      map[job.ID]bool // jobs with a record that could not be decoded
 	corruptCount atomic.Int64    // len(corrupt), for readers without the connection
 }

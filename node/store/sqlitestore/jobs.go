@@ -2,7 +2,6 @@ package sqlitestore
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -51,7 +50,11 @@ func (s *Store) insert(ctx context.Context, r record, d store.Durability) (store
 		if err != nil {
 			return got, err
 		}
-		if holder, held := former.holder(); held && holder.Excludes(r.job) {
+		holder, err := db.holderOf(r.job.Request.Key().Hash(), former)
+		if err != nil && !errors.Is(err, store.ErrNotFound) {
+			return got, err
+		}
+		if err == nil && r.job.HasKey() && holder.Excludes(r.job) {
 			got.Holder = &holder
 			return got, nil
 		}
@@ -138,20 +141,28 @@ func (db *database) markOriginal(j *job.Job) error {
 
 // Find returns the job that has an idempotency key. It implements store.Jobs.
 func (s *Store) Find(ctx context.Context, key job.KeyHash) (store.Holder, error) {
-	return s.find(ctx, func(db *database) (*record, error) { return db.findHash(key) })
+	return s.find(ctx, key, func(db *database) (*record, error) { return db.findHash(key) })
 }
 
 // FindKey is like Find, but also finds a migrated job, of whose key only the hash is known. It implements store.KeyFinder.
 func (s *Store) FindKey(ctx context.Context, key job.Key) (store.Holder, error) {
-	return s.find(ctx, func(db *database) (*record, error) { return db.findKey(key) })
+	return s.find(ctx, key.Hash(), func(db *database) (*record, error) { return db.findKey(key) })
 }
 
 // find returns a holder once the holder is as durable as a new job, because the caller acknowledges it to a client.
-func (s *Store) find(ctx context.Context, lookup func(*database) (*record, error)) (store.Holder, error) {
-	r, err := read(ctx, s, lookup)
-	switch holder, held := r.holder(); {
-	case err != nil || !held:
-		return store.Holder{}, cmp.Or(err, store.ErrNotFound)
+func (s *Store) find(
+	ctx context.Context, key job.KeyHash, lookup func(*database) (*record, error),
+) (store.Holder, error) {
+	holder, err := read(ctx, s, func(db *database) (store.Holder, error) {
+		latest, err := lookup(db)
+		if err != nil && !errors.Is(err, store.ErrNotFound) {
+			return store.Holder{}, err
+		}
+		return db.holderOf(key, latest)
+	})
+	switch {
+	case err != nil:
+		return store.Holder{}, err
 	case s.syncMode():
 		return holder, s.Sync(ctx)
 	default:

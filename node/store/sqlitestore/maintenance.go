@@ -63,10 +63,18 @@ func (s *Store) Expire(ctx context.Context, now time.Time, limit int) (int, erro
 
 // Delete deletes finished jobs before they expire. It implements store.Deleter.
 func (s *Store) Delete(ctx context.Context, ids []job.ID) error {
+	return s.deleteEarly(ctx, ids, func(*database, job.ID) error { return nil })
+}
+
+// deleteEarly is Delete. It calls before for each job, in the transaction that deletes the job.
+func (s *Store) deleteEarly(ctx context.Context, ids []job.ID, before func(*database, job.ID) error) error {
 	const perTransaction = 32 // keeps the WAL small if the jobs are large
 	for chunk := range slices.Chunk(ids, perTransaction) {
 		_, err := write(ctx, s, false, func(db *database) (n int, err error) {
 			for i := 0; i < len(chunk) && err == nil; i++ {
+				if err := before(db, chunk[i]); err != nil {
+					return 0, err
+				}
 				n, err = db.removeFinished(`
 					SELECT `+removalColumns+` FROM states CROSS JOIN jobs USING (id) WHERE id = ? AND expires_at IS NOT NULL`, chunk[i][:])
 			}

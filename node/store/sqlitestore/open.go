@@ -170,7 +170,7 @@ func (db *database) initialize(ctx context.Context, o Options) error {
 	private.Restrict(vfs.Default, o.Logger, o.Path, wal, strings.TrimSuffix(wal, "-wal")+"-shm")
 	switch found {
 	case contentsCurrent:
-		_, err = db.transact(db.addDigestColumn)
+		_, err = db.transact(func() error { return errors.Join(db.addDigestColumn(), db.findKeptKeys()) })
 	case contentsEmpty:
 		_, err = db.transact(db.createSchema)
 	case contentsLegacy:

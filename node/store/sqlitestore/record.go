@@ -150,6 +150,9 @@ func (db *database) create(r *record, ownsKey bool) error {
 		if err := db.change(`UPDATE jobs SET key_hash = NULL WHERE key_hash = ?`, key); err != nil {
 			return err
 		}
+		if err := db.takeKeptKey(key, j.ID); err != nil {
+			return err
+		}
 	}
 	payload := j.Request.Payload()
 	err = db.change(`INSERT OR REPLACE INTO jobs VALUES (?, ?, ?, ?, ?, ?)`,

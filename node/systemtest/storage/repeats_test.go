@@ -67,3 +67,19 @@ func TestLateRepeatWithOtherCredentialsGetsNoResponse(t *testing.T) {
 		s.WantTargetRequests(2)
 	}, fixture.DefaultRoute)
 }
+
+func TestRedriveRunsBesideALaterJobWithAnotherBody(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Reply(nodetest.Status(400), nodetest.Status(200))
+		failed := s.Settled(submit(t, s.Node, invoice(s, "first", `{"amount":12}`)).JobID).JobID
+		stopFor(s, 3*time.Hour)
+		s.Settled(submit(t, s.Node, invoice(s, "first", `{"amount":13}`)).JobID)
+		stopFor(s, time.Hour)
+		if status, _, reply := s.Send(http.MethodPost, "/jobs/"+failed+"/redrive?again=true", nil, nil); status != 201 {
+			t.Fatalf("the redrive got %d %s", status, reply)
+		}
+		if got := submit(t, s.Node, invoice(s, "second", `{"amount":13}`)); !got.Duplicate || got.PayloadMismatch {
+			t.Errorf("a repeat of the later job got %+v", got)
+		}
+	})
+}

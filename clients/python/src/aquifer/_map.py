@@ -1,5 +1,6 @@
 """Client.map, without I/O: it submits jobs in batches, waits for them in pages, and yields them."""
 
+import json
 import math
 import time
 import warnings
@@ -84,6 +85,7 @@ class Map:
         self._batch_jobs = MAX_IDS
         self._send_at = 0.0
         self._unfinished: dict[str, list[int]] = {}  # the positions of each job; a key may be repeated
+        self._gone: dict[str, Any] = {}  # those that the node has deleted, as map yields them
         self._submitted = self._finished = self._failed = 0
         self._rejection: Exception | None = None  # of the last submission
         self._failure: Exception | None = None  # of the last wait
@@ -168,6 +170,10 @@ class Map:
         if len(rejected) < len(batch):
             self._submitting = Outage(_RESTART_FACTOR * self._api.patience)
         for job, result in zip(batch, results, strict=True):
+            if not isinstance(result, APIError) and result.get("job_gone"):
+                sent = {k: v for k, v in json.loads(job.text).items() if k in ("user_id", "idempotent_key")}
+                known = {"job_id": result["job_id"], "status": result["status"], "job_gone": True}
+                self._gone[result["job_id"]] = sent | known
             self._record(job.position, result)
         self._postpone([error for _, error in rejected])
 
@@ -209,6 +215,8 @@ class Map:
             timeout = 0
         ids = list(islice(self._unfinished, MAX_IDS))
         page = yield from read_page(self._api, ids, timeout)
+        for job_id in self._gone.keys() & ids:
+            page.jobs[job_id] = self._gone.pop(job_id)
         finished = [(position, job) for i, job in page.jobs.items() for position in self._unfinished.pop(i)]
         self._finished += len(finished)
         self._failed += sum(job["status"] == "failed" for _, job in finished)

@@ -70,6 +70,7 @@ class Receipt(TypedDict):
     status: Status
     duplicate: NotRequired[bool]
     payload_mismatch: NotRequired[bool]
+    job_gone: NotRequired[bool]
     result_key: NotRequired[str]
     redrive_of: NotRequired[str]
     result: NotRequired[Result]
@@ -122,8 +123,12 @@ class Progress(TypedDict):
 
 
 class Job(TypedDict):
-    """A job. It has a result once it has finished. A listed job has no headers, attempts or result."""
+    """A job. It has a result once it has finished. A listed job has no headers, attempts or result.
 
+    Only map sets job_gone, for a duplicate whose job the node has deleted. It has only its ID, status, user and key.
+    """
+
+    job_gone: NotRequired[bool]
     job_id: str
     status: Status
     user_id: str

@@ -67,4 +67,6 @@ class Spool:
 
 
 def _size(job: Job) -> int:
+    if job.get("job_gone"):
+        return _JOB_BYTES
     return _JOB_BYTES + len(job["result"]["body"]) + len(job["result"].get("decoded_body", ""))

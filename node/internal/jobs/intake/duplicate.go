@@ -13,6 +13,11 @@ import (
 // duplicate returns the receipt of the job that already has the key. If that job is being removed right now, duplicate returns
 // a fault that asks the client to retry once the key is free.
 func (in *Intake) duplicate(ctx context.Context, r *job.Request, h store.Holder) (Receipt, error) {
+	inexact := h.Payload != r.Payload()
+	if h.Gone != "" {
+		gone := &Remote{ID: h.ID, Status: h.Gone, Mismatch: !r.Repeats(h.Hashes()), Inexact: inexact, Gone: true}
+		return in.remoteDuplicate(r, gone)
+	}
 	s, err := in.Store.Get(ctx, h.ID)
 	if errors.Is(err, store.ErrNotFound) && in.Copies != nil {
 		s, err = in.Copies.Get(ctx, h.ID)
@@ -25,8 +30,7 @@ func (in *Intake) duplicate(ctx context.Context, r *job.Request, h store.Holder)
 	if err != nil {
 		return Receipt{}, storeFault(err)
 	}
-	inexact := h.Payload != r.Payload()
-	mismatch := inexact && !h.OnlyRepeats && !r.SameJob(&s.Job.Request)
+	mismatch := inexact && !r.SameJob(&s.Job.Request)
 	if mismatch && in.Strict {
 		return Receipt{}, mismatchFault(r, h.ID)
 	}

@@ -190,6 +190,8 @@ type Receipt struct {
 	PayloadMismatch bool
 	// Inexact reports that the existing job's request is known to differ, if only in its credentials.
 	Inexact bool
+	// JobGone reports that the existing job has left the history, and only its idempotency key remains.
+	JobGone bool
 	// Cancelled reports that the existing job was cancelled.
 	Cancelled bool
 	// ResultKey is the key of the existing job's result in the shared idempotency store, or empty if there is none.

@@ -34,6 +34,8 @@ type Remote struct {
 	ResultKey string
 	// Mismatch and Inexact are Receipt.PayloadMismatch and Receipt.Inexact.
 	Mismatch, Inexact bool
+	// Gone is Receipt.JobGone.
+	Gone bool
 	// Cancelled reports that the job is known to be cancelled.
 	Cancelled bool
 }
@@ -122,7 +124,7 @@ func (in *Intake) remoteDuplicate(q *job.Request, r *Remote) (Receipt, error) {
 	}
 	return Receipt{
 		ID: r.ID, Status: r.Status, Duplicate: true, PayloadMismatch: r.Mismatch, Inexact: r.Inexact,
-		ResultKey: r.ResultKey, Cancelled: r.Cancelled,
+		ResultKey: r.ResultKey, Cancelled: r.Cancelled, JobGone: r.Gone,
 	}, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -22,11 +23,13 @@ const (
 )
 
 // History keeps the jobs that are beyond their minimum retention within their room. It deletes the oldest completed
-// jobs first, and then the oldest failed ones.
+// jobs first, and then the oldest failed ones. Their idempotency keys stay, and count as a part of the history.
 //
 // Calls of Trim must not overlap. A nil History is empty.
 type History struct {
 	Store store.Indexer
+	// Keys is Store, or nil if it cannot keep the key of a deleted job.
+	Keys store.KeyKeeper
 	// MinAge is the shortest minimum retention. A count reads no digests of younger jobs.
 	MinAge time.Duration
 	// MaxCompleted limits the completed jobs with the tag Self, and those of other nodes separately. Otherwise the jobs
@@ -38,6 +41,9 @@ type History struct {
 	jobs, bytes atomic.Int64
 	counted     time.Time // when the latest count began
 	took        time.Duration
+	keys        int64 // the kept keys, estimated between two counts
+	countKeysAt time.Time
+	keysLog     ratelog.Limiter
 }
 
 // Jobs returns the number of jobs in the history at the latest count.
@@ -48,7 +54,7 @@ func (h *History) Jobs() int64 {
 	return h.jobs.Load()
 }
 
-// Bytes estimates the disk space of those jobs.
+// Bytes estimates the disk space of those jobs, and of the kept keys.
 func (h *History) Bytes() int64 {
 	if h == nil {
 		return 0
@@ -97,12 +103,12 @@ func (h *History) Trim(ctx context.Context, limit, lacking int64) (freed bool, _
 	h.counted = began
 	h.took = time.Since(began)
 	ratio, err := h.compression(ctx, all)
-	if err != nil {
+	if err = cmp.Or(err, h.countKeys(ctx)); err != nil {
 		return false, err
 	}
 	publish := func(gone tally) {
 		h.jobs.Store(int64(all.jobs - gone.jobs))
-		h.bytes.Store(max(int64(float64(all.bytes-gone.bytes)*ratio), 0))
+		h.bytes.Store(max(int64(float64(all.bytes-gone.bytes)*ratio), 0) + h.keys*keptKeyBytes)
 	}
 	publish(tally{})
 	var excess int64
@@ -123,6 +129,7 @@ func (h *History) Trim(ctx context.Context, limit, lacking int64) (freed bool, _
 	if err == nil && gone.bytes < excess {
 		err = h.delete(ctx, &gone, func(store.Digest) bool { return gone.bytes < excess })
 	}
+	err = cmp.Or(err, h.trimKeys(ctx, limit, max(int64(float64(excess-gone.bytes)*ratio), 0)))
 	if err != nil || excess == 0 || gone.jobs == 0 {
 		return false, err
 	}
@@ -159,14 +166,17 @@ func (h *History) delete(ctx context.Context, gone *tally, wanted func(store.Dig
 		if wanted(d) {
 			gone.add(d)
 			ids = append(ids, d.ID)
+			if h.Keys != nil && d.KeyUntil > time.Now().UnixMilli() {
+				h.keys++
+			}
 		}
 		if len(ids) == deleteBatch {
-			err = h.Store.Delete(ctx, ids)
+			err = h.evict(ctx, ids)
 			ids = ids[:0]
 		}
 		return err == nil
 	})
-	return cmp.Or(err, readErr, h.Store.Delete(ctx, ids))
+	return cmp.Or(err, readErr, h.evict(ctx, ids))
 }
 
 // eachInHistory calls visit for the jobs of the history, oldest first, until it returns false.

@@ -132,6 +132,8 @@ func (s *Service) serveKey(ctx context.Context, q keyQuery) (*keylookup.Found, e
 	var stored job.Snapshot
 	if err == nil && holder.OnlyRepeats && !q.Same(holder.Hashes()) {
 		err = store.ErrNotFound
+	} else if err == nil && holder.Gone != "" {
+		return keylookup.DescribeGone(holder), nil
 	} else if err == nil {
 		stored, err = s.Store.Get(ctx, holder.ID)
 	}

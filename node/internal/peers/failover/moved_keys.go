@@ -64,6 +64,12 @@ func (s *Service) serveKeyFilter(ctx context.Context, ofMembers bool) (keylookup
 			keys.Add(d.Key)
 		}
 	}
+	for k, err := range digests.KeptKeys(ctx, s.Store) {
+		if err != nil {
+			return keys, err
+		}
+		keys.Add(k.Key.Prefix())
+	}
 	if ofMembers {
 		ctx, cancel := context.WithTimeout(ctx, keyFilterTimeout/2)
 		defer cancel()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // Found describes the job that has an idempotency key.
@@ -17,6 +18,8 @@ type Found struct {
 	Cancelled bool            `json:"cancelled,omitempty"`
 	// Fingerprint is zero from v0.13.0, so only an exact repeat is the same job.
 	Fingerprint job.PayloadHash `json:"fingerprint,omitzero"`
+	// Gone means that only the job's idempotency key remains.
+	Gone bool `json:"gone,omitempty"`
 	// OnlyRepeats is store.Holder.OnlyRepeats.
 	OnlyRepeats bool `json:"only_repeats,omitempty"`
 	// Rerun is job.Job.InheritsKey.
@@ -50,6 +53,13 @@ func (f *Found) outranks(other *Found) bool {
 	return f.Status.Ended() // a job that is being handed off has two copies
 }
 
+// DescribeGone is Describe for a holder whose job was evicted.
+func DescribeGone(h store.Holder) *Found {
+	return &Found{
+		ID: h.ID, Status: h.Gone, Payload: h.Payload, Fingerprint: h.Fingerprint, OnlyRepeats: true, Gone: true,
+	}
+}
+
 // Blocks reports whether a request with the job's key is its duplicate. repeats is the request's Repeats. f may be nil.
 func (f *Found) Blocks(repeats func(job.Hashes) bool) bool {
 	return f != nil && (!f.OnlyRepeats || repeats(f.hashes()))
@@ -66,7 +76,7 @@ func (f *Found) For(r *job.Request) *intake.Remote {
 	}
 	return &intake.Remote{
 		ID: f.ID, Status: f.Status, Mismatch: !r.Repeats(f.hashes()), Inexact: f.Payload != r.Payload(),
-		Cancelled: f.Cancelled,
+		Cancelled: f.Cancelled, Gone: f.Gone,
 	}
 }
 

@@ -185,10 +185,12 @@ func (s *Service) lookUp(ctx context.Context, key job.Key, t tenant) (resp respo
 	resp.Busy = hasKey || s.Held != nil && s.Held.HoldsKey(key)
 	holder, err := store.FindKey(ctx, s.Store, key)
 	var found job.Snapshot
-	if err == nil {
+	if err == nil && holder.Gone == "" {
 		found, err = s.Store.Get(ctx, holder.ID)
 	}
 	switch {
+	case err == nil && holder.Gone != "":
+		resp.Repeat = DescribeGone(holder)
 	case err == nil && mayFreeKey(&found):
 		resp.Busy = true
 	case err == nil:

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/digests"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -219,6 +220,12 @@ func (s *Service) addStored(ctx context.Context, f filter) error {
 		if !d.Attached && (max(d.KeyUntil, d.MinExpiry) > now || d.Webhook == job.WebhookPending) {
 			f.add(tenant(d.Tenant))
 		}
+	}
+	for k, err := range digests.KeptKeys(ctx, s.Index) {
+		if err != nil {
+			return err
+		}
+		f.add(tenant(k.Tenant))
 	}
 	return cmp.Or(before, after)
 }

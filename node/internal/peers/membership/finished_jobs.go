@@ -63,6 +63,12 @@ func (f *FinishedJobs) Left(ctx context.Context) (jobs int, keys []uint64, _ err
 			keys = append(keys, d.Key)
 		}
 	}
+	for k, err := range digests.KeptKeys(ctx, f.Store) { // no handoff copies these
+		if err != nil {
+			return jobs, keys, err
+		}
+		keys = append(keys, k.Key.Prefix())
+	}
 	return jobs, keys, nil
 }
 

@@ -32,6 +32,11 @@ func (s *Store) Digests(ctx context.Context) iter.Seq2[store.Digest, error] {
 	return digests.All(ctx, s.Local)
 }
 
+// KeptKeys is digests.KeptKeys for the local store.
+func (s *Store) KeptKeys(ctx context.Context) iter.Seq2[store.KeptKey, error] {
+	return digests.KeptKeys(ctx, s.Local)
+}
+
 // Insert implements store.Jobs.
 func (s *Store) Insert(ctx context.Context, j *job.Job, d store.Durability) (store.Inserted, error) {
 	return s.r.insert(ctx, store.Handed{Job: j}, d, func(d store.Durability) (store.Inserted, error) { return s.Local.Insert(ctx, j, d) })

@@ -251,6 +251,7 @@ components:
         status: {$ref: "#/components/schemas/JobStatus"}
         duplicate: {type: boolean, description: The key belongs to an earlier job.}
         payload_mismatch: {type: boolean, description: "The earlier job has a different request, apart from credentials, trace headers and the spelling of JSON."}
+        job_gone: {type: boolean, description: "The earlier job has run, and the node has deleted it for room. Its ID gets 404."}
         result_key: {type: string, description: The result's key in the shared idempotency store.}
         redrive_of: {$ref: "#/components/schemas/JobID"}
         result: {$ref: "#/components/schemas/Result"}
