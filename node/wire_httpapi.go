@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpserver"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -116,6 +117,9 @@ func (w *apiWiring) newTokenGuard() (*auth.Guard, error) {
 	}
 	if w.cfg.Auth.enabled() {
 		c.Tokens = w.tokens.Load
+	}
+	if len(w.cfg.Cluster.PeerSecret) == 0 && (w.cfg.Cluster.Enabled || w.cfg.Regions.enabled()) {
+		c.FromUnsignedPeer = func(r *http.Request) bool { return cluster.Forwarded(r.Context()) }
 	}
 	w.reloads.mu.Lock()
 	defer w.reloads.mu.Unlock()

@@ -2,6 +2,7 @@ package fleet_test
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -32,6 +33,35 @@ func TestRejectedSubmissionLooksLikeADrainAndNamesTheRemedies(t *testing.T) {
 			t.Errorf("the rejection is not counted or logged: %q", s.Node.Log())
 		}
 	}, trusts())
+}
+
+func TestProxyOnLoopbackDoesNotOpenANodeWithoutSettings(t *testing.T) {
+	for _, c := range []struct {
+		header, value string
+		networks      []string
+		want          int
+	}{
+		{"X-Forwarded-For", "198.51.100.7", nil, http.StatusForbidden},
+		{"X-Forwarded-For", "127.0.0.1, 192.168.1.9, ::1", nil, http.StatusForbidden},
+		{"X-Real-Ip", "2001:db8::1", nil, http.StatusForbidden},
+		{"Forwarded", `proto=https;For="[2001:db8::1]:4711"`, nil, http.StatusForbidden},
+		{"Forwarded", "for=127.0.0.1;by=10.0.0.1;host=10.0.0.1", nil, http.StatusOK},
+		{"X-Forwarded-For", "::ffff:127.0.0.1, unknown", nil, http.StatusOK},
+		{"X-Forwarded-For", "198.51.100.7", []string{"loopback"}, http.StatusOK},
+	} {
+		nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+			n := f.Node("node", trusts(c.networks...))
+			for path, want := range map[string]int{"/jobs": c.want, "/ready": http.StatusOK} {
+				r, w := httptest.NewRequest(http.MethodGet, "http://localhost"+path, nil), httptest.NewRecorder()
+				r.RemoteAddr = "127.0.0.1:4711"
+				r.Header.Set(c.header, c.value)
+				n.Handler().ServeHTTP(w, r)
+				if w.Code != want || want != http.StatusOK && !strings.Contains(w.Body.String(), "AQUIFER_TRUSTED_NETWORKS=loopback") {
+					t.Errorf("%s with %+v: got %d %s", path, c, w.Code, w.Body)
+				}
+			}
+		})
+	}
 }
 
 func TestRoutePortServesAnyNetwork(t *testing.T) {

@@ -48,6 +48,7 @@ func ServeNode(environ []string) error {
 		"DB_PATH=store", "AQUIFER_PEBBLE_CACHE_MB=8", "AQUIFER_MAX_PENDING_PER_UPSTREAM=0", "AQUIFER_MAX_SYNC_LAG_MS=0",
 		"AQUIFER_DB_MAX_BYTES=0", "AQUIFER_WS_ENABLED=false", "AQUIFER_SHUTDOWN_QUIESCE_MS=0", "AQUIFER_SHUTDOWN_TIMEOUT_SECONDS=1",
 		"AQUIFER_PEBBLE_FLUSH_INTERVAL_MS=100", // no later process opens the store
+		"AQUIFER_TRUSTED_NETWORKS=loopback",    // a program may pass on its own clients' X-Forwarded-For
 		"SSL_CERT_FILE=",                       // it never changes, and must not fail a reload; Go reads it from the process's environment
 	)}
 	stopped := make(chan error, 1)

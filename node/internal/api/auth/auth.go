@@ -32,6 +32,9 @@ type Config struct {
 	Networks Networks
 	// FromPeer reports whether a request carries a verified peer signature.
 	FromPeer func(*http.Request) bool
+	// FromUnsignedPeer reports whether a request says that it is from another node, in a fleet without a peer secret.
+	// It may be nil.
+	FromUnsignedPeer func(*http.Request) bool
 	// Routes returns the named routes that are valid now. It may be nil if the node serves none.
 	Routes func() routing.Table
 	// Registerer registers the metrics. It may be nil.
@@ -47,6 +50,8 @@ type Guard struct {
 	routes   func() routing.Table
 	rejected *prometheus.CounterVec
 
+	fromUnsignedPeer func(*http.Request) bool
+
 	networks   Networks
 	logger     *slog.Logger
 	networkLog ratelog.Limiter
@@ -55,7 +60,7 @@ type Guard struct {
 // New returns a Guard.
 func New(c Config) *Guard {
 	return &Guard{
-		tokens: c.Tokens, fromPeer: c.FromPeer, routes: c.Routes,
+		tokens: c.Tokens, fromPeer: c.FromPeer, fromUnsignedPeer: c.FromUnsignedPeer, routes: c.Routes,
 		networks: c.Networks, logger: cmp.Or(c.Logger, slog.New(slog.DiscardHandler)),
 		rejected: promauto.With(c.Registerer).NewCounterVec(prometheus.CounterOpts{
 			Name: "aquifer_auth_rejected_total",

@@ -16,7 +16,8 @@ import (
 // NetworksVariable is the setting that lists the trusted networks.
 const NetworksVariable = "AQUIFER_TRUSTED_NETWORKS"
 
-// Networks is a list of trusted networks. The TCP peer of a request decides whether it comes from one, and never a header.
+// Networks is a list of trusted networks. The TCP peer of a request decides whether it comes from one, and a header
+// never grants access.
 type Networks []netip.Prefix
 
 // ParseNetworks reads addresses, CIDRs and the words "private" and "loopback". It also returns the other entries.
@@ -64,7 +65,7 @@ func (g *Guard) onlyTrusted(rt mux.Route, next http.Handler) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case g.networks.AdmitRequest(r), g.fromPeer(r), forwarded.AtPort(r.Context()):
+		case g.servesWithoutToken(r):
 			next.ServeHTTP(w, r)
 		case rt.Redacted != nil:
 			rt.Redacted.ServeHTTP(w, r)
@@ -74,11 +75,37 @@ func (g *Guard) onlyTrusted(rt mux.Route, next http.Handler) http.Handler {
 	})
 }
 
+func (g *Guard) servesWithoutToken(r *http.Request) bool {
+	switch {
+	case g.fromPeer(r), forwarded.AtPort(r.Context()):
+		return true
+	case !g.networks.AdmitRequest(r):
+		return false
+	case len(g.networks) > 0:
+		return true // the operator has chosen who may connect, which includes the clients of a proxy there
+	case !forwarded.RemoteClient(r.Header).IsValid():
+		return true
+	}
+	return g.fromUnsignedPeer != nil && g.fromUnsignedPeer(r) // a member passes on the visitors of its route's port
+}
+
+// whyNotServed returns the client of a request that servesWithoutToken has rejected, and the message for it.
+func (g *Guard) whyNotServed(r *http.Request) (client netip.Addr, message string) {
+	const tokens = "set AQUIFER_API_TOKENS and AQUIFER_ADMIN_TOKENS and send a token"
+	if g.networks.AdmitRequest(r) {
+		client = forwarded.RemoteClient(r.Header)
+		return client, fmt.Sprintf("this node has no tokens, so it serves only its own machine, but a proxy has forwarded "+
+			"the request from %s; on the node, %s, or, if the proxy admits only clients that you trust, set %s=loopback",
+			client, tokens, NetworksVariable)
+	}
+	client = forwarded.ParseAddr(r.RemoteAddr)
+	return client, fmt.Sprintf("this node has no tokens, so it serves only loopback and trusted networks, "+
+		"but the request came from %s; on the node, add that address to %s, or %s", client, NetworksVariable, tokens)
+}
+
 func (g *Guard) rejectNetwork(w http.ResponseWriter, r *http.Request, rt mux.Route) {
-	client := forwarded.ParseAddr(r.RemoteAddr)
-	e := &rejection{reasonNetwork, fmt.Sprintf("this node has no tokens, so it serves only loopback and trusted networks, "+
-		"but the request came from %s; on the node, add that address to %s, or set AQUIFER_API_TOKENS and "+
-		"AQUIFER_ADMIN_TOKENS and send a token", client, NetworksVariable)}
+	client, message := g.whyNotServed(r)
+	e := &rejection{reasonNetwork, message}
 	if more, ok := g.networkLog.Allow(time.Minute); ok {
 		g.logger.WarnContext(r.Context(), "rejected a client outside "+NetworksVariable,
 			"client", client.String(), "route", rt.Pattern, "more_since_last_time", more)
