@@ -6,23 +6,21 @@ import (
 	"testing"
 )
 
-func TestSubmitWithWaitObservesOrSaysThatItReplacesTheWebhook(t *testing.T) {
-	for _, flag := range []string{"--observe", "--observe=false"} {
+func TestCommandsLeaveTheWebhookAlone(t *testing.T) {
+	for _, command := range []string{
+		"job submit --url http://a/ --webhook http://b/ --wait", "job watch " + someID, "job watch --observe " + someID,
+	} {
 		observed := make(chan bool, 1)
 		got := against(t, func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == http.MethodPost {
+			if !strings.HasSuffix(r.URL.Path, "/stream") {
 				answer(201, `{"job_id":"`+someID+`","status":"queued"}`)(w, r)
 				return
 			}
-			observed <- r.URL.Query().Has("observe")
+			observed <- r.URL.Query().Get("observe") == "true"
 			answer(200, "id: 2\nevent: completed\ndata: {}\n\n", "Content-Type", "text/event-stream", "X-Aqueduct-Observe", "true")(w, r)
-		}, "", "job", "submit", "--url", "http://a/", "--webhook", "http://b/", "--wait", flag)
-		if got.code != exitDone {
-			t.Fatalf("%s: %+v", flag, got)
-		}
-		want := flag == "--observe"
-		if observes, warns := <-observed, strings.Contains(got.stderr, "replaces the job's webhook"); observes != want || warns == want {
-			t.Errorf("%s: observes %v, and printed %q", flag, observes, got.stderr)
+		}, "", strings.Fields(command)...)
+		if got.code != exitDone || !<-observed {
+			t.Errorf("%s does not observe: %+v", command, got)
 		}
 	}
 }

@@ -25,7 +25,7 @@ type submitCommand struct {
 	Job     jobFlags `embed:"" group:"The job:"`
 	Sync    bool     `help:"Wait until the job is on disk, whatever the node's own setting is."`
 	Wait    bool     `help:"Wait for the job to finish and print its events, or with --file each finished job as a line of JSON. The exit code is 3 if a job failed."`
-	Observe bool     `help:"With --wait, leave the job's webhook alone. Without this flag, the node skips the webhook once the result is printed here."`
+	Observe bool     `hidden:"" help:"Has no effect, because --wait always leaves the webhook alone."`
 	JSON    bool     `name:"json" help:"Print the node's response, and with --wait the events, as JSON."`
 	nodeFlags
 }
@@ -37,7 +37,7 @@ type jobFlags struct {
 	Method            nonEmpty       `help:"HTTP method (default: POST with a body, else GET)." placeholder:"METHOD"`
 	User              nonEmpty       `help:"Tenant that the job belongs to (default: the user of a user token, else cli)." placeholder:"NAME"`
 	Key               nonEmpty       `help:"Idempotency key: the node accepts one job for each user and key (default: random)." placeholder:"TEXT"`
-	Webhook           nonEmpty       `help:"URL that receives the result, unless a stream delivered it; a job that finishes before the stream opens may still send it. session:NAME names a WebSocket session instead (default: none)." placeholder:"URL"`
+	Webhook           nonEmpty       `help:"URL that receives the result. session:NAME names a WebSocket session instead (default: none)." placeholder:"URL"`
 	WebhookHeader     []string       `sep:"none" help:"Header of the webhook, such as its receiver's Authorization. May be repeated." placeholder:"'NAME: VALUE'"`
 	Header            []string       `sep:"none" help:"Header of the request, such as 'Accept: text/plain'. May be repeated." placeholder:"'NAME: VALUE'"`
 	Body              string         `xor:"body" help:"Body of the request." placeholder:"TEXT"`
@@ -87,12 +87,8 @@ func (c *submitCommand) Run(p *process, node *client.Client) error {
 		return nil
 	case receipt.JobGone && receipt.Status == job.Completed:
 		return nil // it has run, and printReceipt has said so
-	case c.Observe:
-		return follow(p.stdout, node.Observe(context.Background(), receipt.JobID, fromStart), c.JSON, c.nodeFlags)
-	case s.WebhookURL != "":
-		_, _ = fmt.Fprintln(p.stderr, "note: --wait replaces the job's webhook; to keep the webhook, add --observe")
 	}
-	stream := node.Watch(context.Background(), receipt.JobID, fromStart)
+	stream := node.Observe(context.Background(), receipt.JobID, fromStart)
 	if printsBody {
 		stream = bodyReader{node, p.stderr}.completeEvents(receipt.JobID, stream)
 	}
@@ -126,8 +122,6 @@ func (c *submitCommand) printReceipt(p *process, r client.Receipt) error {
 		note = fmt.Sprintf("nothing new accepted: the key belongs to this job, which is %s", r.Status)
 	case c.Wait:
 		note = "accepted"
-	case c.Job.Webhook != "":
-		note += " --observe"
 	}
 	if _, err := fmt.Fprintln(p.stderr, note); err != nil {
 		return err

@@ -12,8 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// resultPrinter prints the jobs of a file as they finish, also while the rest is submitted. It does not use streams,
-// which would replace the jobs' webhooks.
+// resultPrinter prints the jobs of a file as they finish, also while the rest is submitted.
 type resultPrinter struct {
 	node   *client.Client
 	bodies bodyReader

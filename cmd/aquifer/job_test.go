@@ -184,7 +184,7 @@ func TestSubmitPrintsReceipt(t *testing.T) {
 		answer, note string
 		code         exitCode
 	}{
-		{`{"job_id":"` + someID + `","status":"queued"}`, "accepted; follow it with: aquifer job watch " + someID + " --observe\n", exitDone},
+		{`{"job_id":"` + someID + `","status":"queued"}`, "accepted; follow it with: aquifer job watch " + someID + "\n", exitDone},
 		{`{"job_id":"` + someID + `","status":"completed","duplicate":true}`, "nothing new accepted: the key belongs to this job, which is completed\n", exitDone},
 		{
 			`{"job_id":"` + someID + `","status":"failed","duplicate":true,"payload_mismatch":true}`,

@@ -19,20 +19,12 @@ const fromStart = "0"
 type watchCommand struct {
 	ID      nonEmpty `arg:"" name:"id" help:"Id of the job."`
 	JSON    bool     `name:"json" help:"Print each event as a line of JSON."`
-	Observe bool     `help:"Leave the job's webhook alone. Without this flag, the node skips the webhook once the result is printed here."`
+	Observe bool     `hidden:"" help:"Has no effect, because the command always leaves the webhook alone."`
 	nodeFlags
 }
 
 func (c *watchCommand) Run(p *process, node *client.Client) error {
-	ctx, id := context.Background(), string(c.ID)
-	if c.Observe {
-		return follow(p.stdout, node.Observe(ctx, id, fromStart), c.JSON, c.nodeFlags)
-	}
-	j, err := node.Peek(ctx, id) // the stream reports any error
-	if err == nil && j.WebhookURL != "" && !j.Status.Ended() {
-		_, _ = fmt.Fprintln(p.stderr, "note: watching this job replaces its webhook; to keep the webhook, stop and add --observe")
-	}
-	return follow(p.stdout, node.Watch(ctx, id, fromStart), c.JSON, c.nodeFlags)
+	return follow(p.stdout, node.Observe(context.Background(), string(c.ID), fromStart), c.JSON, c.nodeFlags)
 }
 
 // follow prints events as they arrive. It returns an error if the job fails or the stream ends before the job does.
@@ -124,14 +116,13 @@ func describeFailure(d events.FailedData) string {
 func (*watchCommand) examples() string {
 	return `Examples:
   aquifer job watch 019a0c6f3b2e5d1c4a7f00112233aabb
-  aquifer job watch ID --observe
   aquifer job watch ID --json | jq .event
 
 Each event is printed with the local time of its arrival. A broken stream resumes where it stopped.
 For a job that has already finished, the events are replayed from the start.
 
 The exit code is 0 if the job completed, whatever its status was, 3 if it failed, and 4 if there is no
-such job. The node skips the webhook of a job whose result a stream has delivered, except with --observe.
+such job. The job's webhook is still delivered.
 
 Try next: aquifer job get ID for the whole result
 `

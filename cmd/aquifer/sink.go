@@ -112,7 +112,7 @@ func (s *sink) logArrival(r *http.Request, a arrival) error {
 func (*sinkCommand) examples() string {
 	return `Examples:
   aquifer sink
-  aquifer job submit --url http://localhost:9000/call --webhook http://localhost:9000/hook --wait --observe
+  aquifer job submit --url http://localhost:9000/call --webhook http://localhost:9000/hook --wait
   aquifer sink --listen :9001 --delay 2s
 
 The sink responds to every request with 200. It first prints the request as a line of JSON on standard

@@ -17,3 +17,11 @@ func User(ctx context.Context) string {
 func WithUser(ctx context.Context, user string) context.Context {
 	return context.WithValue(ctx, userKey{}, user)
 }
+
+type adminKey struct{}
+
+// IsAdmin reports whether a request has presented an admin token to this node.
+func IsAdmin(ctx context.Context) bool { return ctx.Value(adminKey{}) != nil }
+
+// AsAdmin returns a context for which IsAdmin reports true.
+func AsAdmin(ctx context.Context) context.Context { return context.WithValue(ctx, adminKey{}, true) }

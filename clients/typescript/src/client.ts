@@ -34,7 +34,7 @@ export interface CallOptions {
 }
 
 export interface WatchOptions extends CallOptions {
-  /** Leaves the job's webhook alone. Otherwise the node skips the webhook if this call receives the result as the job finishes. */
+  /** Leaves the job's webhook alone. Otherwise the node skips the webhook if `events` receives the result as the job finishes. */
   observe?: boolean | undefined;
 }
 
@@ -172,11 +172,10 @@ export class Client {
   /**
    * Waits until a job has finished. A failed job is an outcome, not an exception.
    *
-   * Like `events`, it can replace the job's webhook, unless `observe` is set. Calls with `observe` and without `headers` share
-   * their requests, while each of the others holds a connection.
+   * It leaves the job's webhook alone. Calls without `headers` share their requests.
    */
   async wait(id: string, options: WatchOptions = {}): Promise<Outcome> {
-    if (!options.observe || options.headers) return this.#streamedOutcome(id, options);
+    if (options.headers) return this.#streamedOutcome(id, options);
     jobPath(id); // throws for a bad ID
     const { job_id, status, result } = await this.#waits.wait(id, options.signal);
     if (status !== "completed" || !result) {
@@ -195,8 +194,8 @@ export class Client {
     };
   }
 
-  async #streamedOutcome(id: string, options: WatchOptions): Promise<Outcome> {
-    for await (const { event, data } of this.events(id, options)) {
+  async #streamedOutcome(id: string, options: CallOptions): Promise<Outcome> {
+    for await (const { event, data } of this.events(id, { ...options, observe: true })) {
       if (event === "completed") return { ...data, status: event };
       if (event === "failed") return { ...data, status: event };
     }

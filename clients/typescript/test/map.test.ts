@@ -100,20 +100,20 @@ test("a map waits out a 429 and an outage, and reads large results", async (t) =
   assert.deepEqual([...seen], [429, "down"]);
 });
 
-test("waits that observe share their requests, and give what a stream gives", async (t) => {
+test("waits share their requests, and give what a stream gives", async (t) => {
   const target = endpoint();
   const link = await startLink(t, node);
   const shared = new Client(link.url, { token: TOKEN });
   const ids = (await Promise.all(rows(target, 50).map((job) => client.submit(job)))).map((r) => r.job_id);
   const leaving = new AbortController();
-  const left = shared.wait(ids[0] ?? "", { observe: true, signal: leaving.signal });
+  const left = shared.wait(ids[0] ?? "", { signal: leaving.signal });
   leaving.abort(new Error("left"));
   await assert.rejects(left, /left/);
   echo(target);
-  const streamed = await Promise.all(ids.map((id) => client.wait(id)));
-  assert.deepEqual(await Promise.all(ids.map((id) => shared.wait(id, { observe: true }))), streamed);
+  const streamed = await Promise.all(ids.map((id) => client.wait(id, { headers: {} })));
+  assert.deepEqual(await Promise.all(ids.map((id) => shared.wait(id))), streamed);
   assert.deepEqual(link.requests, ["POST /jobs/wait", `GET /jobs/${ids[1]}/stream?observe=true`]);
-  await assert.rejects(shared.wait("unknown", { observe: true }), { status: 404 });
+  await assert.rejects(shared.wait("unknown"), { status: 404 });
 });
 
 test("short requests queue for a limited number of connections", async () => {
@@ -136,7 +136,7 @@ test("an abort ends a map whose input blocks, and a bad ID fails only its own wa
   };
   await assert.rejects(collect(client.map(blocked, { signal: abort.signal })), /left/);
   const { job_id } = await client.submit(target.job());
-  const waits = ["x".repeat(70_000), job_id].map((id) => client.wait(id, { observe: true }));
+  const waits = ["x".repeat(70_000), job_id].map((id) => client.wait(id));
   assert.deepEqual(
     (await Promise.allSettled(waits)).map((wait) => wait.status),
     ["rejected", "fulfilled"],

@@ -16,3 +16,15 @@ test("an observer leaves the webhook alone", async () => {
   response.end();
   assert.equal(JSON.parse(body).job_id, job_id);
 });
+
+for (const options of [{}, { headers: { "X-Any": "1" } }]) {
+  test(`wait leaves the webhook alone, with the options ${JSON.stringify(options)}`, async () => {
+    const [target, receiver] = [endpoint(), endpoint()];
+    const { job_id } = await client.submit(target.job({ webhook_url: receiver.url, delay_ms: 300 }));
+    const outcome = client.wait(job_id, options);
+    (await target.next()).response.end("done");
+    assert.equal((await outcome).body, "done");
+    assert.notEqual((await client.get(job_id)).webhook?.state, "skipped");
+    (await receiver.next()).response.end();
+  });
+}

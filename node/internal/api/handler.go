@@ -60,6 +60,7 @@ func Routes(c Config) []mux.Route {
 	batch.Submits = true
 	stream := h.aboutJob("GET /jobs/{id}/stream", lookup.stream)
 	stream.Waits = true
+	stream.Handler = observeAsAdmin(stream.Handler)
 	wait := h.forUsers("POST /jobs/wait", mux.UserInHandler, h.wait)
 	wait.Waits = true
 	all := []mux.Route{

@@ -64,6 +64,20 @@ func (h lookup) stream(w http.ResponseWriter, r *http.Request) int {
 	return js.serve(w, r)
 }
 
+// observeAsAdmin makes an operator's stream observe, so that it never takes an application's webhook. It edits the query,
+// because the job's node does not get the token.
+func observeAsAdmin(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, err := observeParam(r); err == nil && caller.IsAdmin(r.Context()) {
+			r = r.Clone(r.Context())
+			params := r.URL.Query()
+			params.Set("observe", "true")
+			r.URL.RawQuery = params.Encode()
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 // observeParam reports whether the client only observes the job.
 func observeParam(r *http.Request) (bool, error) {
 	params := r.URL.Query()

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 	"github.com/aquifer-fleet/aquifer/node/systemtest/internal/fixture"
@@ -43,6 +44,22 @@ func TestObservingKeepsTheWebhookAtAnyNode(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestAdminTokenOnlyObservesAtAnyNode(t *testing.T) {
+	const admin = "token-of-the-operator"
+	fixture.Pair(t, func(t *testing.T, r *fixture.Cluster, tenant string) {
+		for _, entry := range r.Nodes {
+			r.Node = entry
+			for token, want := range map[string]job.WebhookState{admin: job.WebhookDelivered, fixture.APIToken: job.WebhookSkipped} {
+				id := r.Submit(fixture.User(tenant), fixture.DelayedBy(time.Minute))
+				r.Send(http.MethodGet, "/jobs/"+id+"/stream", nil, map[string]string{"X-Aqueduct-Token": token})
+				if got := r.Settled(id).Webhook.State; got != want {
+					t.Errorf("after a stream with %s at %s, the webhook is %s", token, entry.Name, got)
+				}
+			}
+		}
+	}, fixture.RequiresToken, func(c *node.Config) { c.Auth.AdminTokens = append(c.Auth.AdminTokens, admin) })
 }
 
 func TestStalledObserverDoesNotDelayTheWebhook(t *testing.T) {

@@ -195,7 +195,7 @@ func (g *Guard) check(rt mux.Route, r *http.Request) (*http.Request, *rejection)
 	case granted.User != "":
 		return confine(rt, r, granted.User)
 	case granted.Access == mux.Admin:
-		return r, nil
+		return r.WithContext(caller.AsAdmin(r.Context())), nil
 	case rt.Access != mux.API:
 		return r, forbidden("this route requires an admin token, got an API token")
 	case rt.AdminIf != nil && rt.AdminIf(r):

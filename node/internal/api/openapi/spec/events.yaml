@@ -9,7 +9,7 @@ paths:
         - {$ref: "#/components/parameters/JobID"}
         - name: observe
           in: query
-          description: Leaves the job's webhook alone. Otherwise the node skips it if this stream delivers the result.
+          description: Leaves the job's webhook alone. Otherwise the node skips it if this stream delivers the result. An admin token always observes.
           schema: {type: boolean}
         - {name: Last-Event-ID, in: header, description: Resumes the stream after this event., schema: {type: string}}
       responses:
