@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"encoding/base64"
 	"slices"
 	"strings"
@@ -97,7 +98,7 @@ func (f *fields) checkRanges() error {
 	if err := CheckOrderKey("order_key", f.orderKey); err != nil {
 		return err
 	}
-	return f.checkDelay()
+	return cmp.Or(f.checkDelay(), f.checkForeign())
 }
 
 func (f *fields) bodyBytes() ([]byte, error) {

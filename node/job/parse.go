@@ -46,6 +46,7 @@ type fields struct {
 	priority                Priority
 
 	unknown []string // names, in the order of the request
+	foreign []string // those of them that foreignField knows, and that have a value
 }
 
 // retryLimit is a number of retries and the field or header that set it, which is empty if none did.
@@ -171,7 +172,7 @@ func (f *fields) set(name string, v jsontext.Value) (err error) {
 		f.directOnly, err = boolValue(name, v)
 	case "origin_machine_id", "origin_region", "visited_regions", "reroute_count": // set by a redirect between regions
 	default:
-		f.unknown = append(f.unknown, name)
+		f.addUnknown(name, v)
 	}
 	return err
 }

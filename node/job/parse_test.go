@@ -99,6 +99,27 @@ func TestWarningsNameTheIntendedField(t *testing.T) {
 	}
 }
 
+func TestFieldOfAnotherQueueIsRejectedUnlessOursIsThere(t *testing.T) {
+	for members, want := range map[string]string{
+		`"payload":{}`:                            `"payload" is not a field of a job, and would be ignored; use body`,
+		`"DelaySeconds":3600`:                     "use delay_ms",
+		`"run_at":"2027-01-01"`:                   "use execute_after",
+		`"MessageGroupId":"7"`:                    "use order_key",
+		`"callback_url":"http://a.test/"`:         "use webhook_url",
+		`"payload":"x","body":""`:                 "",
+		`"data":"x","body_base64":"eA=="`:         "",
+		`"delay":5,"execute_after":1800000000000`: "",
+		`"delay_seconds":0,"payload":null`:        "",
+		`"post_id":7,"content":"x"`:               "",
+	} {
+		text := `{"user_id":"u","idempotent_key":"k","method":"POST","url":"http://a.test/",` + members + `}`
+		_, err := job.Decode([]byte(text), job.Hints{}, job.Rules{})
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", members, err, want)
+		}
+	}
+}
+
 func TestJSONTextWithoutAContentTypeGetsAWarning(t *testing.T) {
 	for request, want := range map[string]bool{
 		`{"body":"{\"a\":1}"}`: true,

@@ -62,15 +62,17 @@ func (f *fields) isUntypedJSON() bool {
 
 // intendedField returns the field that an unknown name was probably meant to be, or "".
 func intendedField(name string) string {
-	name = strings.ToLower(strings.TrimSpace(name))
-	switch strings.NewReplacer("_", "", "-", "", " ", "").Replace(name) {
-	case "payload", "data", "json", "content", "requestbody":
+	if own := foreignField(name); own != "" {
+		return own
+	}
+	switch plainName(name) {
+	case "content":
 		return "body"
 	case "user", "userid", "tenant", "tenantid", "accountid":
 		return "user_id"
 	case "key", "idempotencykey", "dedupkey", "deduplicationid":
 		return "idempotent_key"
-	case "orderingkey", "messagegroupid", "partitionkey":
+	case "partitionkey":
 		return "order_key"
 	case "scope":
 		return "idempotency_scope"
@@ -78,8 +80,6 @@ func intendedField(name string) string {
 		return "url"
 	case "verb", "httpmethod":
 		return "method"
-	case "webhook", "callback", "callbackurl":
-		return "webhook_url"
 	case "callbackheaders":
 		return "webhook_headers"
 	case "retry", "retries", "maxattempts":
@@ -90,10 +90,8 @@ func intendedField(name string) string {
 		return "timeout_ms"
 	case "deadline", "expiresat":
 		return "execute_before"
-	case "executeafter", "executeat", "runat", "scheduledat", "notbefore":
+	case "executeafter":
 		return "execute_after"
-	case "delay", "delayseconds":
-		return "delay_ms"
 	}
-	return didyoumean.Nearest(name, FieldNames())
+	return didyoumean.Nearest(strings.ToLower(strings.TrimSpace(name)), FieldNames())
 }

@@ -75,19 +75,19 @@ func TestEncodedRequests(t *testing.T) {
 }
 
 func TestWarningsReachTheClient(t *testing.T) {
-	const want = `"warnings":["unknown field \"payload\" was ignored; did you mean \"body\"?"]`
+	const want = `"warnings":["unknown field \"content\" was ignored; did you mean \"body\"?"]`
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
-		request := fixture.CallOf(s.Submission(), `"payload":"x"`)
+		request := fixture.CallOf(s.Submission(), `"content":"x"`)
 		for _, c := range []struct {
 			request string
 			status  int
-		}{{request, http.StatusCreated}, {request, http.StatusOK}, {`{"payload":"x"}`, http.StatusBadRequest}} {
+		}{{request, http.StatusCreated}, {request, http.StatusOK}, {`{"content":"x"}`, http.StatusBadRequest}} {
 			if status, _, body := s.Send(http.MethodPost, "/jobs", strings.NewReader(c.request), nil); status != c.status || !strings.Contains(body, want) {
 				t.Errorf("got %d %s, want %d with the warning", status, body, c.status)
 			}
 		}
 		s.Node.WaitIdle()
-		if r := s.CallWith(fixture.CallOf(s.Submission(), `"payload":"x"`)); !strings.Contains(r.Header.Get("X-Aqueduct-Warning"), `"payload"`) {
+		if r := s.CallWith(fixture.CallOf(s.Submission(), `"content":"x"`)); !strings.Contains(r.Header.Get("X-Aqueduct-Warning"), `"content"`) {
 			t.Errorf("/proxy returned %+v", r)
 		}
 	})

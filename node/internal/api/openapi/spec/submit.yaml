@@ -188,7 +188,7 @@ components:
       additionalProperties: {type: [string, number, boolean, "null"]}
     Submission:
       type: object
-      description: A job to submit. Exactly one of `url` and `pool_id` is required. The node ignores unknown fields with a warning.
+      description: A job to submit. Exactly one of `url` and `pool_id` is required. The node ignores unknown fields with a warning, but rejects another queue's name for a field that the job lacks, such as `payload` without `body`.
       required: [method]
       properties:
         user_id: {type: [string, integer], description: The user that the job belongs to. Required unless the request has a user token.}
