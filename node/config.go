@@ -16,6 +16,7 @@ import (
 //   - env is the environment variable, and doc describes it.
 //   - envDefault is its default. default describes a default that is derived from other values at the start.
 //   - unit, min, max and oneof restrict the value. A field of type AutoInt also accepts "auto".
+//   - auto:"true" marks a number whose default is "auto". The field then has envDefault, which the node adapts.
 //   - section starts a new section of the reference.
 //   - provider names the membership providers that use a cluster setting, unless all do.
 //   - secret:"true" hides the value in all output. secret:"url" hides only the credentials, parameter values and fragment of a URL.
@@ -60,13 +61,13 @@ type Config struct {
 	RetryAfterMaxSeconds   int      `env:"AQUIFER_RETRY_AFTER_MAX_SECONDS" envDefault:"3600" unit:"s" min:"1" max:"86400" doc:"Longest Retry-After that the node honors. Longer values are capped."`
 	MaxResponseBytes       int64    `env:"AQUIFER_RESPONSE_MAX_BYTES" envDefault:"16777216" unit:"bytes" min:"1" doc:"Largest response body that is kept for a result, a webhook or an event. A longer body is truncated and marked as such. POST /proxy streams any size."`
 	FollowRedirects        int      `env:"AQUIFER_FOLLOW_REDIRECTS" envDefault:"0" min:"0" max:"5" doc:"Number of redirects that an attempt follows. With 0, the redirect response is the job's result."`
-	Egress                 string   `env:"AQUIFER_EGRESS" envDefault:"any" oneof:"any,public" doc:"Addresses that the node may connect to. public blocks private, loopback and shared (carrier-grade NAT) addresses. Writing any differs from leaving it unset, which applies public to user tokens. Link-local and cloud metadata addresses are blocked in both modes."`
+	Egress                 string   `env:"AQUIFER_EGRESS" envDefault:"auto" oneof:"auto,any,public" doc:"Addresses that the node may connect to. public blocks private, loopback and shared (carrier-grade NAT) addresses. auto is public for user tokens, and any for all else. Link-local and cloud metadata addresses are always blocked."`
 	EgressAllow            []string `env:"AQUIFER_EGRESS_ALLOW" unit:"hosts or CIDRs" doc:"Comma-separated hosts, addresses or CIDRs that are exempt from all blocks of AQUIFER_EGRESS."`
 
-	ResultMaxBytes      int64 `section:"Results and streams" env:"AQUIFER_RESULT_MAX_BYTES" envDefault:"16777216" unit:"bytes" min:"0" doc:"How much of a response body a job keeps; 0 keeps none. If unset, it follows AQUIFER_RESPONSE_MAX_BYTES, but a relayed response keeps 64 KiB unless its route's call has an Idempotency-Key or its client has left POST /proxy."`
+	ResultMaxBytes      int64 `section:"Results and streams" env:"AQUIFER_RESULT_MAX_BYTES" envDefault:"16777216" auto:"true" unit:"bytes" min:"0" doc:"How much of a response body a job keeps; 0 keeps none. auto follows AQUIFER_RESPONSE_MAX_BYTES, but a relayed response keeps 64 KiB unless its route's call has an Idempotency-Key or its client has left POST /proxy."`
 	QueuedTTLSeconds    int   `env:"AQUIFER_QUEUED_TTL_SECONDS" envDefault:"86400" unit:"s" min:"1" max:"31536000" doc:"How long a job may stay unfinished when it has no execute_before."`
-	CompletedTTLSeconds int   `env:"AQUIFER_COMPLETED_TTL_SECONDS" envDefault:"1800" unit:"s" min:"1" max:"31536000" doc:"How long a completed job and its idempotency key are kept. Unless you set it, that is only the minimum: while there is room, the job stays for 3 days, and the key of a 2xx for 23.5 hours. A change applies to jobs that end after it. While the store is full, a value that you have set also deletes older jobs."`
-	FailedTTLSeconds    int   `env:"AQUIFER_FAILED_TTL_SECONDS" envDefault:"7200" unit:"s" min:"1" max:"31536000" doc:"How long a failed job and its idempotency key are kept, and any job after its webhook has failed or was rejected. Unless you set it, the job stays for 14 days while there is room. A change applies as with AQUIFER_COMPLETED_TTL_SECONDS."`
+	CompletedTTLSeconds int   `env:"AQUIFER_COMPLETED_TTL_SECONDS" envDefault:"1800" auto:"true" unit:"s" min:"1" max:"31536000" doc:"How long a completed job and its idempotency key are kept. auto is at least 30 minutes: while there is room, the job stays for 3 days, and the key of a 2xx for 23.5 hours. A change applies to jobs that end after it. While the store is full, a number also deletes older jobs."`
+	FailedTTLSeconds    int   `env:"AQUIFER_FAILED_TTL_SECONDS" envDefault:"7200" auto:"true" unit:"s" min:"1" max:"31536000" doc:"How long a failed job and its idempotency key are kept, and any job after its webhook has failed or was rejected. auto is at least 2 hours, and 14 days while there is room. A change applies as with AQUIFER_COMPLETED_TTL_SECONDS."`
 	UsageDays           int   `env:"AQUIFER_USAGE_DAYS" envDefault:"400" min:"1" max:"400" doc:"For how many days usage is kept, including today. A lower value deletes the earlier days."`
 
 	SpoolMaxBytes         int64 `env:"AQUIFER_SPOOL_MAX_BYTES" envDefault:"4294967296" unit:"bytes" min:"0" doc:"Disk space for responses that can be resumed; 0 keeps none. They also take at most a quarter of the free space. The oldest go first."`
@@ -94,7 +95,7 @@ type Config struct {
 
 	Tracing TracingConfig
 
-	ShutdownTimeoutSeconds int  `section:"Shutdown" env:"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time limit for the whole shutdown. Unfinished work stays on disk for the next start. If you do not set it, a cluster node with a running peer lets the calls of routes finish for up to 5 minutes."`
+	ShutdownTimeoutSeconds int  `section:"Shutdown" env:"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS" envDefault:"30" auto:"true" unit:"s" min:"1" max:"3600" doc:"Time limit for the whole shutdown. Unfinished work stays on disk for the next start. auto is 30 s, but a cluster node with a running peer lets the calls of routes finish for up to 5 minutes."`
 	ShutdownQuiesceMS      int  `env:"AQUIFER_SHUTDOWN_QUIESCE_MS" envDefault:"500" unit:"ms" min:"0" max:"60000" doc:"How long the API stays open at shutdown while rejecting new jobs, so that load balancers notice that the node is draining."`
 	ShutdownKeepBacklog    bool `env:"AQUIFER_SHUTDOWN_KEEP_BACKLOG" envDefault:"false" doc:"Makes a node without a peer stop once its attempts in flight have ended, and leave its backlog to the next start. Set it if the disk outlives the process."`
 
@@ -128,8 +129,6 @@ type Config struct {
 	storeRetrySet bool `env:"-"`
 	// connectRateSet does the same for WebSocket.ConnectRPS.
 	connectRateSet bool `env:"-"`
-	// egressSet does the same for Egress.
-	egressSet bool `env:"-"`
 	// sslCertFile and sslCertDir are SSL_CERT_FILE and SSL_CERT_DIR, which Go defines.
 	sslCertFile, sslCertDir string `env:"-"`
 }
@@ -187,9 +186,6 @@ func (c *Config) hasShutdownTimeout() bool {
 	const defaultSeconds = 30
 	return c.shutdownTimeoutSet || c.ShutdownTimeoutSeconds != defaultSeconds
 }
-
-// hasEgress reports whether the environment or the program has set Egress.
-func (c *Config) hasEgress() bool { return c.egressSet || c.Egress != "any" }
 
 // hasSocketLimit reports whether the environment or the program has set WebSocket.MaxClientConnections.
 func (c *Config) hasSocketLimit() bool {

@@ -53,7 +53,11 @@ func (c *Config) peerBodyBytes() int64 {
 // describeGuards returns the same text at all nodes that may send to the same hosts. Releases compare it, so its format must stay.
 func (c *Config) describeGuards() string {
 	sorted := func(hosts []string) []string { return slices.Sorted(slices.Values(hosts)) }
-	return fmt.Sprint(c.Egress, sorted(c.EgressAllow), sorted(c.AllowedURLDomains), sorted(c.AllowedWebhookDomains))
+	egress := c.Egress
+	if egress == "auto" {
+		egress = "any" // a job carries the rule of its user token
+	}
+	return fmt.Sprint(egress, sorted(c.EgressAllow), sorted(c.AllowedURLDomains), sorted(c.AllowedWebhookDomains))
 }
 
 // self returns this node as a cluster member.

@@ -6,7 +6,7 @@ import (
 )
 
 func TestShutdownTimeoutCountsAsSetOnlyIfItWasGiven(t *testing.T) {
-	for value, want := range map[string]bool{"": false, "30": true, "60": true} {
+	for value, want := range map[string]bool{"": false, "Auto": false, "30": true, "60": true} {
 		c, _, err := FromEnv([]string{"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ADDR=http://localhost", shutdownTimeoutVariable + "=" + value}, "a")
 		if err != nil {
 			t.Fatal(err)
@@ -15,7 +15,7 @@ func TestShutdownTimeoutCountsAsSetOnlyIfItWasGiven(t *testing.T) {
 		if err := c.Print(&printed); err != nil {
 			t.Fatal(err)
 		}
-		if listed := strings.Contains(printed.String(), "\n"+shutdownTimeoutVariable); c.hasShutdownTimeout() != want || listed != want {
+		if listed := !strings.Contains(printed.String(), shutdownTimeoutVariable+"=auto"); c.hasShutdownTimeout() != want || listed != want {
 			t.Errorf("%q: set is %v, and printed is %v", value, c.hasShutdownTimeout(), listed)
 		}
 	}

@@ -77,7 +77,7 @@ type ClusterConfig struct {
 	GossipKey       []string `env:"AQUIFER_CLUSTER_GOSSIP_KEY" provider:"gossip" unit:"base64" secret:"true" doc:"gossip: comma-separated keys of 16, 24 or 32 bytes. The first key encrypts, and any key decrypts. Without a key, gossip is not encrypted, and admits only loopback and AQUIFER_TRUSTED_NETWORKS."`
 	ValkeyURL       string   `env:"AQUIFER_CLUSTER_VALKEY_URL" provider:"valkey" default:"AQUIFER_VALKEY_URL" unit:"URL" secret:"url" doc:"valkey: URL of the Valkey that all members share."`
 	ValkeyPrefix    string   `env:"AQUIFER_CLUSTER_VALKEY_PREFIX" provider:"valkey" envDefault:"aqueduct:" doc:"valkey: prefix of the cluster's keys."`
-	ValkeyTimeoutMS int      `env:"AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS" provider:"valkey" envDefault:"50" unit:"ms" min:"1" max:"10000" doc:"valkey: timeout of each command. Unless it is set, the node adds three measured round trips. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
+	ValkeyTimeoutMS int      `env:"AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS" provider:"valkey" envDefault:"50" auto:"true" unit:"ms" min:"1" max:"10000" doc:"valkey: timeout of each command. auto is 50 ms plus three measured round trips. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
 	HeartbeatSecs   int      `env:"AQUIFER_CLUSTER_HEARTBEAT_SECONDS" provider:"valkey" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"valkey: time between two heartbeats."`
 	InstanceTTLSecs int      `env:"AQUIFER_CLUSTER_INSTANCE_TTL_SECONDS" provider:"valkey" envDefault:"15" unit:"s" min:"1" max:"86400" doc:"valkey: how long a node counts as alive after its last heartbeat. It is raised to three heartbeat intervals if it is lower."`
 	IdleSecs        int      `env:"AQUIFER_CLUSTER_ASSIGNMENT_IDLE_SECONDS" provider:"valkey" envDefault:"300" unit:"s" min:"1" max:"86400" doc:"valkey: how long a tenant stays assigned to its owner after its last request."`
@@ -179,12 +179,12 @@ func (d DrainConfig) toValkey() bool { return d.Enabled && d.Sink == drain.SinkV
 // RemoteConfig configures the shared idempotency store, which keeps the keys and results of several nodes in Valkey.
 type RemoteConfig struct {
 	IdempotencyEnabled bool   `section:"Shared idempotency store" env:"AQUIFER_REMOTE_IDEMPOTENCY_ENABLED" envDefault:"false" doc:"Deduplicates jobs across all nodes that share a Valkey. The node claims each idempotency key there before it stores the job."`
-	TimeoutMS          int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS" envDefault:"25" unit:"ms" min:"1" max:"10000" doc:"How long a request waits for Valkey before the node retries, asks its peers or responds with 503. Unless it is set, the node adds three measured round trips. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
+	TimeoutMS          int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS" envDefault:"25" auto:"true" unit:"ms" min:"1" max:"10000" doc:"How long a request waits for Valkey before the node retries, asks its peers or responds with 503. auto is 25 ms plus three measured round trips. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
 	IdempotencyPrefix  string `env:"AQUIFER_REMOTE_IDEMPOTENCY_PREFIX" envDefault:"aqueduct:idempotency:" doc:"Prefix of the idempotency keys in Valkey."`
 	TTLSeconds         int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TTL_SECONDS" envDefault:"7200" unit:"s" min:"1" max:"31536000" doc:"How long Valkey keeps the key and the result of a finished job. An unfinished job keeps its key."`
 	ResultEnabled      bool   `env:"AQUIFER_REMOTE_RESULT_ENABLED" envDefault:"false" doc:"Stores job results in Valkey, so that any node can serve them at GET /results."`
 	ResultPrefix       string `env:"AQUIFER_REMOTE_RESULT_PREFIX" envDefault:"aqueduct:result:" doc:"Prefix of the result keys in Valkey."`
-	ResultMaxBytes     int    `env:"AQUIFER_REMOTE_RESULT_MAX_BYTES" envDefault:"65536" unit:"bytes" min:"0" max:"16777216" doc:"How much of a response body Valkey stores; 0 keeps none. If set, it also limits what GET /results returns."`
+	ResultMaxBytes     int    `env:"AQUIFER_REMOTE_RESULT_MAX_BYTES" envDefault:"65536" auto:"true" unit:"bytes" min:"0" max:"16777216" doc:"How much of a response body Valkey stores; 0 keeps none. auto is 64 KiB. A number also limits what GET /results returns."`
 }
 
 // Timeout returns how long a request waits for Valkey at most.
@@ -213,7 +213,7 @@ type WebSocketConfig struct {
 	AllowedOrigins          []string `env:"AQUIFER_WS_ALLOWED_ORIGINS" unit:"origins" doc:"Comma list of origins, such as https://app.example.com, that may use the default backend besides the node's own; * allows all."`
 
 	Store             string `env:"AQUIFER_WS_STORE" envDefault:"auto" oneof:"auto,valkey,pebble" doc:"Where transcripts are kept; auto is valkey if AQUIFER_VALKEY_URL is set, else pebble, in DB_PATH/websocket."`
-	StoreRetrySeconds int    `env:"AQUIFER_WS_STORE_RETRY_SECONDS" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"How long a session waits for a failing store before it is closed with 1013. Unless you set it, a session that needs Valkey waits 45 s."`
+	StoreRetrySeconds int    `env:"AQUIFER_WS_STORE_RETRY_SECONDS" envDefault:"5" auto:"true" unit:"s" min:"1" max:"3600" doc:"How long a session waits for a failing store before it is closed with 1013. auto is 5 s, or 45 s for a session that needs Valkey."`
 	AllowUnrecorded   bool   `env:"AQUIFER_WS_ALLOW_UNRECORDED" envDefault:"false" doc:"Serves clients that send on_store_failure=relay without recording while the store is unavailable."`
 	StreamPrefix      string `env:"AQUIFER_WS_STREAM_PREFIX" envDefault:"aqueduct:ws:" doc:"valkey: prefix of the transcripts' keys."`
 	StreamMaxEvents   int    `env:"AQUIFER_WS_STREAM_MAX_EVENTS" envDefault:"10000" unit:"entries" min:"1" max:"10000000" doc:"How many of its latest entries a transcript keeps, unless they exceed AQUIFER_WS_STREAM_MAX_BYTES. Older ones are trimmed."`
@@ -230,14 +230,14 @@ type WebSocketConfig struct {
 	DrainGraceSeconds       int   `env:"AQUIFER_WS_DRAIN_GRACE_SECONDS" envDefault:"5" unit:"s" min:"0" max:"3600" doc:"At shutdown, the time between the message server_draining and the close with code 1012. WebSockets through routes stay open as long. It is shortened to fit into AQUIFER_SHUTDOWN_TIMEOUT_SECONDS."`
 	DrainAnswerSeconds      int   `env:"AQUIFER_WS_DRAIN_ANSWER_SECONDS" envDefault:"0" unit:"s" min:"0" max:"3600" doc:"How long a stopping cluster node keeps recording a raw backend that is still sending, and a pause waits for it; 0 waits as long as for HTTP calls. Set it if your backends send endless feeds, which would delay each stop."`
 
-	MaxClientConnections   int     `env:"AQUIFER_WS_MAX_CLIENT_CONNECTIONS" envDefault:"1000" min:"1" max:"10000000" doc:"Client sockets at /websocket above which handshakes get 429. If you do not set it, the limit rises to 10,000 as far as memory and file descriptors allow. WebSockets through routes are counted separately, against the same value. At a route's own port, it applies only if you set it."`
+	MaxClientConnections   int     `env:"AQUIFER_WS_MAX_CLIENT_CONNECTIONS" envDefault:"1000" auto:"true" min:"1" max:"10000000" doc:"Client sockets at /websocket above which handshakes get 429. auto is 1,000, and up to 10,000 as far as memory and file descriptors allow. WebSockets through routes are counted separately, against the same value. At a route's own port, only a number applies."`
 	MaxUpstreamConnections int     `env:"AQUIFER_WS_MAX_UPSTREAM_CONNECTIONS" envDefault:"10000" min:"1" max:"10000000" doc:"Backend connections above which new client sockets wait. Connections whose client is away do not count. A backend can lower the limit."`
 	MaxWaitingConnections  int     `env:"AQUIFER_WS_MAX_WAITING_CONNECTIONS" envDefault:"10000" min:"1" max:"10000000" doc:"Client sockets that may wait for a backend connection. Beyond that, a handshake gets 429, unless its backend has fewer waiting sockets than the average."`
-	ConnectRPS             float64 `env:"AQUIFER_WS_CONNECT_RPS" envDefault:"20" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Highest rate of handshakes with backends; a backend can lower it. If neither you nor the backend sets a rate, the node goes faster while handshakes stay quick."`
+	ConnectRPS             float64 `env:"AQUIFER_WS_CONNECT_RPS" envDefault:"20" auto:"true" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Highest rate of handshakes with backends; a backend can lower it. auto is 20, and unless the backend sets a rate, the node goes faster while handshakes stay quick."`
 	SlowStartRPS           float64 `env:"AQUIFER_WS_SLOW_START_RPS" envDefault:"1" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Rate of handshakes with a backend at the start and after a failed handshake. Each successful handshake doubles it."`
 
-	HoldSeconds     int `env:"AQUIFER_WS_HOLD_SECONDS" envDefault:"60" unit:"s" min:"0" max:"86400" doc:"How long a raw backend's connection stays open and recorded without a client. Unless this is set, each message restarts the time, for up to 10 minutes."`
-	HoldMaxSessions int `env:"AQUIFER_WS_HOLD_MAX_SESSIONS" envDefault:"1000" min:"1" max:"10000000" doc:"How many raw backend connections may stay open without a client. If you do not set it, it rises with the limit on client sockets."`
+	HoldSeconds     int `env:"AQUIFER_WS_HOLD_SECONDS" envDefault:"60" auto:"true" unit:"s" min:"0" max:"86400" doc:"How long a raw backend's connection stays open and recorded without a client. auto is 60 s, which each message restarts, for up to 10 minutes."`
+	HoldMaxSessions int `env:"AQUIFER_WS_HOLD_MAX_SESSIONS" envDefault:"1000" auto:"true" min:"1" max:"10000000" doc:"How many raw backend connections may stay open without a client. auto is 1,000, and rises with the limit on client sockets."`
 	HoldMaxBytes    int `env:"AQUIFER_WS_HOLD_MAX_BYTES" envDefault:"8388608" unit:"bytes" min:"1" max:"1073741824" doc:"How much the node records for a client that is away. It then stops reading from that client's backend."`
 }
 

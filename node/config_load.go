@@ -86,7 +86,9 @@ func FromEnv(environ []string, hostname string) (Config, []Warning, error) {
 	vars, all := settings.Variables(environ), settings.Of(&c)
 	all.ReadSecretFiles(vars, &r)
 	dropInvalidTracing(vars, &dropped)
+	writtenPath := vars["DB_PATH"]
 	all.Read(vars, &r)
+	settings.CheckStorePath(writtenPath, c.DBPath, &r)
 	c.complete(vars, hostname)
 	settings.ReduceDomains("AQUIFER_ALLOWED_URL_DOMAINS", c.AllowedURLDomains, &reduced)
 	settings.ReduceDomains("AQUIFER_ALLOWED_WEBHOOK_DOMAINS", c.AllowedWebhookDomains, &reduced)
@@ -161,7 +163,6 @@ const (
 	remoteResultMaxVariable   = "AQUIFER_REMOTE_RESULT_MAX_BYTES"
 	completedTTLVariable      = "AQUIFER_COMPLETED_TTL_SECONDS"
 	failedTTLVariable         = "AQUIFER_FAILED_TTL_SECONDS"
-	egressVariable            = "AQUIFER_EGRESS"
 )
 
 // complete fills in the defaults that depend on other variables or on the machine.
@@ -177,7 +178,6 @@ func (c *Config) complete(vars map[string]string, hostname string) {
 	c.resultMaxSet = vars[resultMaxVariable] != ""
 	c.remoteResultMaxSet = vars[remoteResultMaxVariable] != ""
 	c.completedTTLSet, c.failedTTLSet = vars[completedTTLVariable] != "", vars[failedTTLVariable] != ""
-	c.egressSet = vars[egressVariable] != ""
 	c.sslCertFile = vars["SSL_CERT_FILE"]
 	c.sslCertDir = vars["SSL_CERT_DIR"]
 	c.Cluster.addSpareSecret()
@@ -230,9 +230,8 @@ func (c *Config) completeFly(privateIP string) {
 // Print writes the effective configuration as an environment file, with secrets redacted. The limits of each target follow
 // as comments.
 func (c *Config) Print(w io.Writer) error {
-	text := settings.Of(c).String()
-	for name, unset := range map[string]bool{ // setting one of these to its default value has an effect
-		shutdownTimeoutVariable:   c.Cluster.Enabled && !c.hasShutdownTimeout(),
+	text := settings.Of(c).Format(map[string]bool{
+		shutdownTimeoutVariable:   !c.hasShutdownTimeout(),
 		socketLimitVariable:       !c.hasSocketLimit(),
 		holdVariable:              c.holdGrace() == 0,
 		membershipTimeoutVariable: !c.hasMembershipTimeout(),
@@ -244,12 +243,7 @@ func (c *Config) Print(w io.Writer) error {
 		remoteResultMaxVariable:   !c.hasRemoteResultMax(),
 		completedTTLVariable:      !c.hasCompletedTTL(),
 		failedTTLVariable:         !c.hasFailedTTL(),
-		egressVariable:            !c.hasEgress(),
-	} {
-		if unset {
-			text = strings.Replace(text, "\n"+name+"=", "\n# "+name+"=", 1)
-		}
-	}
+	})
 	_, err := io.WriteString(w, text+c.file().String())
 	return err
 }

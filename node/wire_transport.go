@@ -59,7 +59,7 @@ func (w *transportWiring) build(context.Context) (err error) {
 	w.deliveries, w.abortDeliveries = context.WithCancel(w.attempts)
 	cfg := egress.Config{
 		Public: w.cfg.Egress == "public", Allow: w.cfg.EgressAllow, Dial: w.deps.Dial, LookupIP: w.followIP, Proxy: w.cfg.OutboundProxy.selector(),
-		UsersReachPrivate: w.cfg.hasEgress() && w.cfg.Egress == "any",
+		UsersReachPrivate: w.cfg.Egress == "any",
 
 		FollowRedirects: w.cfg.FollowRedirects, Secret: job.Secret, HopAllowed: w.cfg.jobRules().AllowsHost,
 		Context: w.deliveries, MaxIdleConns: w.idleConns(), Authorities: w.authorities.system, Registerer: w.deps.Registry,

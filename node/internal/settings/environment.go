@@ -26,12 +26,17 @@ func (l List) Read(vars map[string]string, r *Report) {
 		if value, ok := vars[s.Name]; ok {
 			vars[s.Name] = s.clean(value)
 		}
+		if s.defaultsToAuto() && strings.EqualFold(vars[s.Name], "auto") {
+			delete(vars, s.Name)
+		}
 		text := cmp.Or(vars[s.Name], s.Tag.Get("envDefault"))
 		if text == "" {
 			continue
 		}
 		if value, rule, ok := s.parse(text); ok {
 			s.value.Set(reflect.ValueOf(value).Convert(s.value.Type()))
+		} else if s.defaultsToAuto() {
+			r.Reject(s.Name, "auto or "+rule, text)
 		} else {
 			r.Reject(s.Name, rule, text)
 		}
@@ -84,6 +89,9 @@ func splitList(text string) (list []string) {
 
 // clean removes what editors and environment files leave around a value, and respells a choice as its tag does.
 func (s Setting) clean(value string) string {
+	if s.Name == storePathVariable {
+		return strings.TrimSuffix(value, "\r") // CheckStorePath finds a store whose name has it
+	}
 	if s.verbatim() || s.Unit == "path" && exists(value) {
 		return value
 	}
@@ -104,7 +112,7 @@ func (s Setting) clean(value string) string {
 // verbatim reports whether the setting says where data is stored. Such a value is never cleaned, because a node that
 // has run with it would no longer find that data.
 func (s Setting) verbatim() bool {
-	return s.Name == "DB_PATH" || s.Name == "AQUIFER_VALKEY_HASHTAG" || strings.HasSuffix(s.Name, "_PREFIX")
+	return s.Name == storePathVariable || s.Name == "AQUIFER_VALKEY_HASHTAG" || strings.HasSuffix(s.Name, "_PREFIX")
 }
 
 // mayContainQuotes reports whether the setting is a secret or free text, where quotes may be part of the value.

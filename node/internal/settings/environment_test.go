@@ -2,6 +2,7 @@ package settings_test
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -120,7 +121,6 @@ func TestEverySettingTakesItsOwnUnit(t *testing.T) {
 func TestLiteralValuesKeepTheirMeaningAndWarn(t *testing.T) {
 	for _, tt := range []struct{ name, value, want string }{
 		{"DB_PATH", `"jobs"`, `the quotes are taken literally in "\"jobs\""; remove them`},
-		{"DB_PATH", "jobs\r", `the carriage return is taken literally in "jobs\r"; save the environment file with LF line endings`},
 		{"DB_PATH", "jobs ", `the surrounding space is taken literally in "jobs "; remove it`},
 		{"DB_PATH", "jobs # mine", `the comment is taken literally in "jobs # mine"; put it on a line of its own`},
 		{"DB_PATH", "~/jobs", `the leading ~ is taken literally in "~/jobs"; write the full path of the home directory`},
@@ -171,4 +171,42 @@ func FuzzFromEnv(f *testing.F) {
 			t.Errorf("accepted, but: %v", err)
 		}
 	})
+}
+
+func TestLineEndingIsNoPartOfTheStoresName(t *testing.T) {
+	for _, c := range []struct {
+		written string
+		stores  []string
+		want    string
+	}{
+		{"my jobs\r", nil, ""},
+		{"my jobs\r", []string{"my jobs"}, ""},
+		{"my jobs\r", []string{"my jobs\r"}, `for f in 'my jobs'$'\r'*; do mv -n -- "$f" 'my jobs'"${f##*$'\r'}"; done`},
+		{"my jobs", []string{"my jobs\r"}, "rename it"},
+		{"my jobs\r", []string{"my jobs", "my jobs\r"}, "exists too"},
+		{"my jobs", []string{"my jobs", "my jobs\r"}, ""},
+	} {
+		t.Chdir(t.TempDir())
+		for _, name := range c.stores {
+			_ = os.Mkdir(name, 0o700)
+		}
+		cfg, _, err := node.FromEnv([]string{"DB_PATH=" + c.written}, "a")
+		if c.want == "" && cfg.DBPath != "my jobs" || c.want != "" && !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%q beside %q: got %q, %v", c.written, c.stores, cfg.DBPath, err)
+		}
+	}
+}
+
+func TestPrintedDefaultsCanBeWritten(t *testing.T) {
+	defaults := mustConfig(t)
+	var printed strings.Builder
+	if err := defaults.Print(&printed); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(printed.String(), "\nAQUIFER_EGRESS=auto\n") || strings.Contains(printed.String(), "\n# AQUIFER_") {
+		t.Errorf("a default is missing in\n%s", &printed)
+	}
+	if got := mustConfig(t, strings.Split(printed.String(), "\n")...); !reflect.DeepEqual(got, defaults) {
+		t.Errorf("the printed defaults give\n%+v, want\n%+v", got, defaults)
+	}
 }

@@ -10,14 +10,18 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// String returns the settings as an environment file, with secrets redacted.
-func (l List) String() string {
+// Format returns the settings as an environment file, with secrets redacted. automatic names those that are "auto".
+func (l List) Format(automatic map[string]bool) string {
 	var b strings.Builder
 	for i, s := range l {
 		if i == 0 || s.Section != l[i-1].Section {
 			fmt.Fprintf(&b, "# %s\n", s.Section)
 		}
-		fmt.Fprintf(&b, "%s=%s\n", s.Name, s.Text())
+		text := s.Text()
+		if automatic[s.Name] {
+			text = "auto"
+		}
+		fmt.Fprintf(&b, "%s=%s\n", s.Name, text)
 	}
 	return b.String()
 }

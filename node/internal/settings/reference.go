@@ -15,7 +15,10 @@ func (l List) Reference() string {
 			fmt.Fprintf(&b, "\n### %s\n\n| Variable | Default | Values | Meaning |\n|---|---|---|---|\n", s.Section)
 		}
 		shownDefault := "–"
-		if s.Default != "" {
+		switch {
+		case s.defaultsToAuto():
+			shownDefault = "`auto`"
+		case s.Default != "":
 			shownDefault = "`" + s.Default + "`"
 		}
 		if s.hasFileForm() && l.index(s.Name+fileSuffix) < 0 {
@@ -35,6 +38,8 @@ func (s Setting) values() string {
 		return "list of " + s.Unit
 	case s.acceptsAuto():
 		return "`auto`, " + s.Unit
+	case s.defaultsToAuto():
+		return "`auto`, " + strings.TrimSpace(s.bounds()+" "+s.Unit)
 	case len(s.oneof) > 0:
 		return "`" + strings.Join(s.oneof, "`, `") + "`"
 	}

@@ -204,6 +204,7 @@ func (f File) checkRouteURL(text, path string, r *Report) {
 	valid := err == nil && validURL(text) && job.ValidHost(u.Host) &&
 		!strings.ContainsFunc(text, func(c rune) bool { return c == '?' || c <= ' ' || c > '~' })
 	r.Check(valid, path, routeURLRule, RedactURL(text))
+	valid = valid && r.checkHiddenPassword(path, text)
 	r.Check(!valid || f.Rules.AllowsHost(u.Hostname()), path, "at a host in AQUIFER_ALLOWED_URL_DOMAINS", text)
 }
 

@@ -105,3 +105,6 @@ func (s Setting) bounds() string {
 
 // acceptsAuto reports whether the field is a node.AutoInt, which stores "auto" as -1.
 func (s Setting) acceptsAuto() bool { return s.value.Type().Name() == "AutoInt" }
+
+// defaultsToAuto reports whether "auto" is the setting's default, which leaves envDefault in its field.
+func (s Setting) defaultsToAuto() bool { return s.Tag.Get("auto") == "true" }

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -19,7 +20,21 @@ func validURL(text string) bool {
 }
 
 // CheckURL reports a URL that is not an absolute http or https URL, or has credentials or a fragment.
-func (r *Report) CheckURL(name, text string) { r.Check(validURL(text), name, urlRule, RedactURL(text)) }
+func (r *Report) CheckURL(name, text string) {
+	r.Check(validURL(text), name, urlRule, RedactURL(text))
+	r.checkHiddenPassword(name, text)
+}
+
+// passwordAsPort matches a URL whose password starts with digits and a slash, so that they parse as a port and a path.
+// An @ at the start of a segment is part of a name, as in npm's scopes.
+var passwordAsPort = regexp.MustCompile(`^[^/]*//[^/@]*:\d+/.*[^/]@`)
+
+// checkHiddenPassword reports a valid URL that seems to have a password, and returns false then.
+func (r *Report) checkHiddenPassword(name, text string) bool {
+	ok := !validURL(text) || !passwordAsPort.MatchString(text)
+	r.Check(ok, name, "a URL without credentials; write an @ in its path as %40", RedactURL(text))
+	return ok
+}
 
 // CheckProxyURL reports a URL that is neither empty nor that of an HTTP proxy. The scheme may be left out.
 func (r *Report) CheckProxyURL(name, text string) {

@@ -2,7 +2,10 @@ package settings_test
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -92,6 +95,25 @@ func TestSecretsInURLsAreHidden(t *testing.T) {
 	} {
 		if got := settings.RedactURL(text); got != want {
 			t.Errorf("%s is shown as %s, want %s", text, got, want)
+		}
+	}
+}
+
+func TestPasswordThatParsesAsAPortIsRejectedUnseen(t *testing.T) {
+	for url, valid := range map[string]bool{
+		"http://localhost:8472/hunter2@127.0.0.1:9/v1": false,
+		"https://ada:12/a/hunter2@backend":             false,
+		"http://localhost:4873/@scope/package":         true,
+		"http://localhost:8000/models/a%40b":           true,
+		"https://api.test/models/a@b":                  true,
+	} {
+		path := filepath.Join(t.TempDir(), "aquifer.yaml")
+		_ = os.WriteFile(path, []byte("routes: {r: {url: '"+url+"'}}"), 0o600)
+		for _, variable := range []string{"CONFIG_PATH=" + path, "AQUIFER_REGISTRY_URL=" + url} {
+			_, _, err := node.FromEnv([]string{variable, "AQUIFER_TRUSTED_NETWORKS=private"}, "a")
+			if (err == nil) != valid || strings.Contains(fmt.Sprint(err), "hunter2") {
+				t.Errorf("%s in %s: got %v", url, variable, err)
+			}
 		}
 	}
 }
