@@ -29,6 +29,7 @@ type batchCommand struct {
 	Remote    remoteFlags    `embed:"" group:"On a running node:"`
 
 	DryRun    bool       `help:"Print the first request, the lines to send and their estimated tokens, and send nothing."`
+	Fresh     bool       `help:"Discard the answers of earlier runs with this output, and pay for every line again."`
 	Limit     tokenCount `placeholder:"N" help:"Send only the first N lines. A later run reuses their results."`
 	Header    []string   `sep:"none" placeholder:"'NAME: VALUE'" help:"Header of each request. May be repeated."`
 	MaxTokens tokenCount `placeholder:"TOKENS" help:"Stop once this whole run has used this many input and output tokens."`
@@ -58,7 +59,8 @@ func (c *batchCommand) Run(p *process) error {
 	}
 	o := batchrun.Options{
 		Input: in, InputName: string(c.File), Encoding: c.Encoding, Output: string(c.Output), Prompt: prompt, Connect: node.connect,
-		Limit: int(c.Limit), MaxTokens: int64(c.MaxTokens), KeepGoing: c.KeepGoing, Note: screen.note, Show: screen.show,
+		Limit: int(c.Limit), MaxTokens: int64(c.MaxTokens), KeepGoing: c.KeepGoing, Fresh: c.Fresh,
+		Note: screen.note, Show: screen.show,
 	}
 	defer func() { node.leave() }()
 	return p.interruptible(func(ctx context.Context) error {
@@ -75,10 +77,18 @@ func (c *batchCommand) Run(p *process) error {
 		case err == nil:
 			return c.summarize(screen, summary)
 		case ctx.Err() != nil:
-			screen.note("interrupted; run the same command to continue")
+			screen.note("interrupted; run " + c.sameCommand() + " to continue")
 		}
 		return node.explain(err)
 	})
+}
+
+// sameCommand names the command that continues this run.
+func (c *batchCommand) sameCommand() string {
+	if c.Fresh {
+		return "the same command without --fresh"
+	}
+	return "the same command"
 }
 
 // open opens the input, unless it is also the output.
@@ -125,7 +135,7 @@ func (c *batchCommand) summarize(screen *batchScreen, s batchrun.Summary) error 
 		screen.note(fmt.Sprintf("%s, %d failed, %d tokens used", strings.Join(parts, ", "), s.Failed, s.Tokens))
 	}
 	if s.Spare > 0 && !c.Quiet {
-		screen.note(fmt.Sprintf("%s also keeps %s to other requests, until you delete %s", s.Journal, plural(s.Spare, "answer"), c.Output))
+		screen.note(fmt.Sprintf("%s also keeps %s to other requests, until a run with --fresh", s.Journal, plural(s.Spare, "answer")))
 	}
 	for _, note := range s.Copies {
 		screen.note(note)
@@ -144,7 +154,8 @@ func (c *batchCommand) summarize(screen *batchScreen, s batchrun.Summary) error 
 		screen.note(fmt.Sprintf("the model wrote no text for %s; the error column says why", plural(s.Empty, "row")))
 	}
 	if s.Failed > 0 {
-		return fail(exitJobFailed, "%s failed, the first with %s\nRun the same command to retry.", plural(s.Failed, "line"), printable(s.FirstError))
+		return fail(exitJobFailed, "%s failed, the first with %s\nRun %s to retry.",
+			plural(s.Failed, "line"), printable(s.FirstError), c.sameCommand())
 	}
 	return nil
 }
@@ -169,7 +180,7 @@ func (n *batchNode) explain(err error) error {
 	case errors.As(err, new(batchrun.InputError)), errors.As(err, new(runner.ConfigError)):
 		code = exitUsage
 	case errors.Is(err, batchrun.ErrStopped):
-		text = append(text, "The results so far are kept, and the same command continues.")
+		text = append(text, "The results so far are kept, and "+n.sameCommand()+" continues.")
 	}
 	return fail(code, "%s", strings.Join(text, "\n"))
 }

@@ -2,7 +2,7 @@
 //
 // A run checks the input and converts it into a spool of requests (input.go). Each request has a key, which is its hash (key.go).
 // The run sends those that have no successful result as batches (send.go), and appends their results to a journal (journal.go).
-// It then writes the output from the journal (output.go). The journal stays until the user deletes the output. It also takes in the
+// It then writes the output from the journal (output.go). The journal stays until the user discards it. It also takes in the
 // user's edits of the output (import.go, edits.go), so no rerun loses a result or an edit.
 package batchrun
 
@@ -31,6 +31,7 @@ type Options struct {
 	Limit     int   // send at most the first Limit requests; 0 for all
 	MaxTokens int64 // 0 for no limit
 	KeepGoing bool  // do not stop when all calls fail alike
+	Fresh     bool  // discard the results of earlier runs
 
 	Note func(text string)
 	Show func(Progress)
@@ -109,11 +110,17 @@ func open(ctx context.Context, o Options) (_ *sender, err error) {
 	if s.journal, err = openJournal(ctx, s.state, s.input, o); err != nil {
 		return nil, err
 	}
-	if err := importOutput(s.state, s.input, s.journal, o.Note); err != nil {
-		return nil, err
+	if !o.Fresh {
+		if err := importOutput(s.state, s.input, s.journal, o.Note); err != nil {
+			return nil, err
+		}
 	}
 	if err := s.reuse(!s.state.resumed); err != nil {
 		return nil, err
+	}
+	if s.state.outputWasDeleted() && s.reused > 0 {
+		o.Note(fmt.Sprintf("%s is gone, but its answers are kept, so this run reuses %d; to pay for new ones, add --fresh",
+			o.Output, s.reused))
 	}
 	return s, nil
 }

@@ -48,7 +48,7 @@ func importOutput(st *state, in *input, j *journal, note func(string)) error {
 	switch err := f.read(m); {
 	case errors.As(err, new(*fs.PathError)):
 		return err
-	case err != nil && isTable && len(m.columns) > 0: // the journal has its answers, and removing the file would discard them
+	case err != nil && isTable && len(m.columns) > 0: // the journal has its answers
 		note(fmt.Sprintf("%s will be written again from the kept answers, and may lack your edits: %v", st.output, err))
 		st.written.Output = unreadOutput
 	case err != nil:

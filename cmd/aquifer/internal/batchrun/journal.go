@@ -81,9 +81,9 @@ func openJournal(ctx context.Context, st *state, in *input, o Options) (*journal
 		reader: bufio.NewReader(nil), formattedFrom: unmarked,
 	}
 	if err == nil && o.dry {
-		err = j.detach(st)
+		err = j.detach(st, o.Fresh)
 	}
-	if err == nil && st.outputWasDeleted() {
+	if err == nil && o.Fresh && !o.dry {
 		err = j.startOver(st, o)
 	}
 	if err == nil {
@@ -95,29 +95,29 @@ func openJournal(ctx context.Context, st *state, in *input, o Options) (*journal
 	return j, nil
 }
 
-// detach replaces the file with a temporary copy.
-func (j *journal) detach(st *state) error {
+// detach replaces the file with a temporary copy, or with an empty one.
+func (j *journal) detach(st *state, empty bool) error {
 	scratch, err := st.scratch()
 	if err != nil {
 		return err
 	}
 	defer j.file.Close()
-	if !st.outputWasDeleted() {
+	if !empty {
 		_, err = io.Copy(scratch, j.file)
 	}
 	j.file = scratch
 	return err
 }
 
+// startOver discards the results. The output goes first, or the next run after a crash would import them from there.
 func (j *journal) startOver(st *state, o Options) error {
-	o.Note(o.Output + " was deleted, so this run starts over")
-	if o.dry {
-		return nil
+	if err := st.setOutputAside(o.Note); err != nil {
+		return err
 	}
 	if err := j.file.Truncate(0); err != nil {
 		return err
 	}
-	st.startedOver, st.written.Output = true, ""
+	st.startedOver, st.written = true, written{Partial: st.written.Partial}
 	return st.saveWritten()
 }
 

@@ -42,8 +42,22 @@ func (s *state) outputIsMissing() bool {
 	return errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0
 }
 
-// outputWasDeleted reports whether the user has asked to start over.
+// outputWasDeleted reports whether the user has deleted or renamed the output of an earlier run.
 func (s *state) outputWasDeleted() bool { return s.written.Output != "" && s.outputIsMissing() }
+
+// setOutputAside moves any output into the directory, because it may have the user's edits.
+func (s *state) setOutputAside(note func(string)) error {
+	hash, err := hashFile(s.output)
+	if err != nil || hash == "" {
+		return err
+	}
+	kept := s.path("discarded-" + hash[:8] + filepath.Ext(s.output))
+	if err := os.Rename(s.output, kept); err != nil {
+		return err
+	}
+	note(fmt.Sprintf("this run starts over; the previous %s is kept as %s", s.output, kept))
+	return nil
+}
 
 // partial returns the path for the finished lines of a run that has stopped. The output itself is always complete.
 func (s *state) partial() string {

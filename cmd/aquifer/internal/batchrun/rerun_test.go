@@ -92,7 +92,7 @@ func (w *workspace) limitTokens(n int) {
 	w.Prompt.Body = map[string]jsontext.Value{"max_tokens": fmt.Append(nil, n)}
 }
 
-func TestNoRerunPaysTwiceUntilTheOutputIsDeleted(t *testing.T) {
+func TestNoRerunPaysTwiceUnlessItIsFresh(t *testing.T) {
 	w := newWorkspace(t, "out.csv")
 	const all = "text\na\nb\na\n"
 	w.run(all, "a b a")
@@ -105,8 +105,29 @@ func TestNoRerunPaysTwiceUntilTheOutputIsDeleted(t *testing.T) {
 	w.Prompt.Template = "{text}"
 	w.run(all, "")
 	w.expect("answer", "A B A")
-	_ = os.Remove(w.Output)
+	_ = os.Rename(w.Output, w.Output+".sent")
+	w.run(all+"c\n", "c")
+	if w.expect("answer", "A B A C"); len(w.notes) != 1 || !strings.Contains(w.notes[0], "reuses 3; to pay for new ones, add --fresh") {
+		t.Errorf("got the notes %q", w.notes)
+	}
+	w.Fresh = true
 	w.run(all, "a b a")
+}
+
+func TestInterruptedFreshRunDoesNotReturnToTheOldAnswers(t *testing.T) {
+	w := newWorkspace(t, "out.csv")
+	w.run("text\na\n", "a")
+	w.Input, w.Fresh = strings.NewReader("text\na\n"), true
+	s, err := open(t.Context(), w.Options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.close()
+	w.Fresh = false
+	w.run("text\na\n", "a")
+	if kept, _ := filepath.Glob(filepath.Join(w.summary.Journal, "discarded-*.csv")); len(kept) != 1 {
+		t.Errorf("the earlier output is kept as %q", kept)
+	}
 }
 
 func TestLimitSendsTheFirstLinesAndKeepsTheOthers(t *testing.T) {
@@ -221,8 +242,9 @@ func TestDryRunChangesNothing(t *testing.T) {
 		if err != nil || p.Lines != 3-reused || p.Reused != reused || p.OutputTokens != int64(9*p.Lines) || p.InputTokens == 0 {
 			t.Errorf("got %+v, %v", p, err)
 		}
-		_ = os.Remove(w.Output)
+		w.Fresh = true
 	}
+	w.Fresh = false
 	_ = os.WriteFile(w.Output, written[:bytes.IndexByte(written, '\n')+1], 0o600)
 	w.run("text\na\n", "")
 }
