@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -20,6 +21,9 @@ import (
 
 // batchBytes is the size of the lines at which a batch is sent. It is half of a node's default body limit.
 const batchBytes = 512 << 10
+
+// maxBatchDelay is how long a line waits for others, if the input is slow or pauses.
+const maxBatchDelay = 250 * time.Millisecond
 
 // fileJob is a job and its number in the file, from 1. See jobFile.unit.
 type fileJob struct {
@@ -36,6 +40,7 @@ type fileSubmitter struct {
 
 	overrides fileOverrides
 	results   *resultPrinter // nil without --wait
+	gaps      orderGaps
 
 	accepted, duplicates, rejected int
 	nextLine                       int // every earlier line has its final result
@@ -85,24 +90,42 @@ func (c *submitCommand) submitFile(p *process, node *client.Client) error {
 
 func (f *fileSubmitter) submitLines() error {
 	var batch []fileJob
-	size := 0
-	for line := 1; ; line++ {
-		text, err := f.file.next()
-		if err != nil && !errors.Is(err, io.EOF) {
-			return fail(exitUsage, "--file: %s %d: %w", f.file.unit, line, err)
+	var size int
+	var sendAt time.Time
+	flush := func(nextLine int) error {
+		if err := f.submitAll(batch); err != nil {
+			return err
 		}
-		if line >= f.FromLine && len(bytes.TrimSpace(text)) > 0 {
+		batch, size, f.nextLine = nil, 0, nextLine
+		return nil
+	}
+	for line := 1; ; line++ {
+		var text []byte
+		var err, flushErr error
+		read := func() { text, err = f.file.next() }
+		if len(batch) == 0 {
+			read()
+		} else {
+			ctxtime.Meanwhile(context.Background(), time.Until(sendAt), read, func(context.Context) { flushErr = flush(line) })
+		}
+		if len(batch) == 0 {
+			sendAt = time.Now().Add(maxBatchDelay)
+		}
+		switch {
+		case flushErr != nil:
+			return flushErr
+		case err != nil && !errors.Is(err, io.EOF):
+			return fail(exitUsage, "--file: %s %d: %w", f.file.unit, line, err)
+		case line >= f.FromLine && len(bytes.TrimSpace(text)) > 0:
 			batch, size = f.appendJob(batch, line, text), size+len(text)
 		}
 		end := err != nil
-		if !end && len(batch) < job.MaxBatchJobs && size < batchBytes {
-			continue
+		if end || len(batch) >= job.MaxBatchJobs || size >= batchBytes {
+			if err := flush(line + 1); err != nil || end {
+				return err
+			}
 		}
-		if err := f.submitAll(batch); err != nil || end {
-			return err
-		}
-		batch, size, f.nextLine = nil, 0, line+1
-		if time.Since(f.reported) >= time.Second {
+		if size == 0 && time.Since(f.reported) >= time.Second {
 			f.progress(fmt.Sprintf("next is %s %d", f.file.unit, f.nextLine))
 		}
 	}
@@ -116,11 +139,13 @@ func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []file
 			name = "the input"
 		}
 		f.reject(line, fmt.Errorf("the job has bytes that are not UTF-8; save %s as UTF-8", name))
+		f.gaps.addText(line, text, f.overrides)
 		return batch
 	}
 	r, err := readRequest(bytes.NewReader(f.overrides.withUser(text)))
 	if err != nil {
 		f.reject(line, err)
+		f.gaps.addText(line, text, f.overrides)
 		return batch
 	}
 	s := submissionOf(r)
@@ -139,7 +164,7 @@ func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []file
 
 // submitAll submits a batch until each job is accepted or rejected for good.
 func (f *fileSubmitter) submitAll(batch []fileJob) error {
-	for len(batch) > 0 {
+	for batch = f.withoutSuccessors(batch); len(batch) > 0; batch = f.withoutSuccessors(batch) {
 		if f.Wait && f.results.err() != nil {
 			return f.explain(f.results.err())
 		}
@@ -225,9 +250,11 @@ func (f *fileSubmitter) record(j fileJob, r client.BatchResult) error {
 		return f.explain(r.Err) // the job is valid, so the later ones must not overtake it
 	case r.Err != nil:
 		f.reject(line, r.Err)
+		f.gaps.add(line, j.UserID, j.OrderKey)
 		return nil //nolint:nilerr // a rejected job does not stop the other jobs
 	case r.Receipt.PayloadMismatch:
 		f.reject(line, fmt.Errorf("the key belongs to job %s, which has a different request", r.Receipt.JobID))
+		f.gaps.add(line, j.UserID, j.OrderKey)
 		return nil
 	case r.Receipt.Duplicate:
 		f.duplicates++

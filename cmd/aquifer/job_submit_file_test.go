@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
+	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -175,5 +177,62 @@ func TestFileSubmissionGoesOnAfterAJobThatIsGone(t *testing.T) {
 	err = f.submitLines()
 	if f.results.close(); err != nil || f.results.completed != 1 || !strings.Contains(stdout.String(), `"job_gone"`) {
 		t.Errorf("got %v and %d completed jobs, with %s%s", err, f.results.completed, &stdout, &stderr)
+	}
+}
+
+// submitTo submits the lines of in to a busyNode, and returns what the command has reported.
+func submitTo(t *testing.T, node *busyNode, in io.Reader) string {
+	t.Helper()
+	c, _ := client.New("http://node.test", client.InProcess(node))
+	var stderr strings.Builder
+	f := &fileSubmitter{submitCommand: &submitCommand{}, process: &process{stdout: io.Discard, stderr: &stderr}, node: c}
+	f.file, _ = openJobFile(bufio.NewReader(in))
+	if err := f.submitLines(); err != nil {
+		t.Error(err)
+	}
+	return stderr.String()
+}
+
+func jobLine(key, members string) string {
+	return `{"idempotent_key":"` + key + `","url":"http://target.test/",` + members + "}\n"
+}
+
+func TestFileSubmissionSendsItsLinesWhileTheInputPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := &busyNode{start: time.Now(), known: map[string]bool{}, failAt: -1}
+		in, pipe := io.Pipe()
+		go func() {
+			defer pipe.Close()
+			for i := range 6 {
+				_, _ = io.WriteString(pipe, jobLine(fmt.Sprint(i), `"user_id":"u","method":"GET"`))
+				if i%3 == 2 {
+					if synctest.Sleep(time.Second); len(node.known) != i+1 {
+						t.Errorf("the node has %d of %d jobs during a pause", len(node.known), i+1)
+					}
+				}
+			}
+		}()
+		submitTo(t, node, in)
+	})
+}
+
+func TestNoLineOvertakesAnInvalidOneWithItsOrderKey(t *testing.T) {
+	const ada, bob = `"user_id":"ada","method":"PUT",`, `"user_id":"bob","method":"PUT",`
+	file := jobLine("earlier", ada+`"order_key":"7"`) +
+		jobLine("invalid", `"user_id":"ada","order_key":"7"`) +
+		jobLine("later", ada+`"order_key":"7"`) +
+		jobLine("other user", bob+`"order_key":"7"`) +
+		jobLine("no JSON", `oops,`+ada+`"order_key": 8`) +
+		jobLine("after it", ada+`"order_key":"8"`) +
+		jobLine("other key", ada+`"order_key":"9"`)
+	node := &busyNode{start: time.Now(), known: map[string]bool{}, failAt: -1}
+	reported := submitTo(t, node, strings.NewReader(file))
+	if got := slices.Sorted(maps.Keys(node.known)); !slices.Equal(got, []string{"earlier", "other key", "other user"}) {
+		t.Errorf("the node got %q", got)
+	}
+	for _, want := range []string{"line 3: not submitted, because line 2 ", "line 6: not submitted, because line 5 "} {
+		if !strings.Contains(reported, want) {
+			t.Errorf("%q lacks %q", reported, want)
+		}
 	}
 }

@@ -103,11 +103,11 @@ type mapper struct {
 
 func (m *mapper) run(ctx context.Context) error {
 	for len(m.ids) > 0 || len(m.unsent) > 0 || m.read < m.end {
-		if len(m.unsent) == 0 {
-			m.readInput()
-		}
 		var err error
-		if len(m.unsent) > 0 && (len(m.ids) == 0 || !time.Now().Before(m.sendAt)) {
+		if len(m.unsent) == 0 {
+			err = m.readInput(ctx)
+		}
+		if err == nil && len(m.unsent) > 0 && (len(m.ids) == 0 || !time.Now().Before(m.sendAt)) {
 			err = m.submit(ctx)
 			m.report()
 		}

@@ -29,27 +29,42 @@ type unsentJob struct {
 }
 
 // readInput reads the next batch.
-func (m *mapper) readInput() {
+func (m *mapper) readInput(ctx context.Context) error {
 	deadline := time.Now().Add(maxReadTime)
 	size := 0
 	for range min(m.room(), job.MaxBatchJobs) {
 		if m.read >= m.end || size >= mapBatchBytes || size > 0 && time.Now().After(deadline) {
-			return
+			return nil
 		}
-		s, ok := m.next()
-		if !ok {
+		s, ok, err := m.awaitInput(ctx, deadline)
+		switch {
+		case err != nil, m.read >= m.end: // a submission has failed meanwhile
+			return err
+		case !ok:
 			m.end = m.read
-			return
+			return nil
 		}
 		text, err := json.Marshal(newSubmissionBody(s))
 		if err != nil {
 			m.fail(m.read, err)
-			return
+			return nil
 		}
 		m.unsent = append(m.unsent, unsentJob{m.read, text, s.WithDurability})
 		m.read++
 		size += len(text)
 	}
+	return nil
+}
+
+// awaitInput returns the input's next job. If the input pauses beyond the deadline, another goroutine submits the jobs
+// that were read. The input itself never runs beside the caller's loop, with which it may share variables.
+func (m *mapper) awaitInput(ctx context.Context, deadline time.Time) (s Submission, ok bool, err error) {
+	ctxtime.Meanwhile(ctx, time.Until(deadline), func() { s, ok = m.next() }, func(paused context.Context) {
+		for err == nil && len(m.unsent) > 0 && ctxtime.Sleep(paused, time.Until(m.sendAt)) {
+			err = m.submit(ctx)
+		}
+	})
+	return s, ok, err
 }
 
 // submit sends one batch. The jobs that are rejected for now stay first in m.unsent.

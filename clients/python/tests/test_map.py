@@ -220,3 +220,35 @@ def test_map_goes_on_after_a_job_that_is_gone(proxy: Proxy, job: aquifer.Submiss
         results = list(evicting.map(rows(job, 3)))
     assert keys(iter(results)) == [0, 1, 2]
     assert [result.get("job_gone", False) for result in results] == [False, True, False]
+
+
+def test_rows_are_sent_while_the_input_pauses(client: aquifer.Client, job: aquifer.Submission, target: Target) -> None:
+    caller = threading.current_thread()
+
+    def paused() -> Iterator[aquifer.Submission]:
+        for i, row in enumerate(rows(job, 6)):
+            yield row
+            assert threading.current_thread() is caller
+            deadline = time.monotonic() + PATIENCE
+            while i % 3 == 2 and len(target.calls) <= i:
+                assert time.monotonic() < deadline, f"{len(target.calls)} calls during the pause"
+                time.sleep(0.01)
+
+    assert keys(client.map(paused())) == list(range(6))
+    assert len(target.calls) == 6
+
+
+def test_rows_are_sent_while_an_async_input_pauses(job: aquifer.Submission, target: Target, node_port: int) -> None:
+    async def paused() -> AsyncIterator[aquifer.Submission]:
+        for i, row in enumerate(rows(job, 6)):
+            yield row
+            async with asyncio.timeout(PATIENCE):
+                while i % 3 == 2 and len(target.calls) <= i:  # noqa: ASYNC110 - the target is in another thread
+                    await asyncio.sleep(0.01)
+
+    async def run() -> list[aquifer.Job]:
+        async with aquifer.AsyncClient(f"http://127.0.0.1:{node_port}") as client:
+            return [result async for result in client.map(paused())]
+
+    assert keys(iter(asyncio.run(run()))) == list(range(6))
+    assert len(target.calls) == 6

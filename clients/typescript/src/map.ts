@@ -115,13 +115,18 @@ export class Mapper {
     let length = 0;
     for (let room = Math.min(this.#room(), MAX_IDS); room > 0 && this.#read < this.#end; room--) {
       if (length >= BATCH_LENGTH || (length > 0 && performance.now() >= deadline)) return;
-      let next: IteratorResult<Submission>;
+      let next: IteratorResult<Submission> | undefined;
+      let thrown: unknown;
+      const stopSending = this.#sendDuringPause(deadline);
       try {
         next = await abortable(input.next(), this.#options.signal);
       } catch (error) {
-        throwIfAborted(this.#options.signal);
-        return this.#stop(this.#read, { thrown: error });
+        thrown = error;
       }
+      await stopSending?.();
+      throwIfAborted(this.#options.signal);
+      if (this.#read >= this.#end) return; // a job was rejected meanwhile
+      if (!next) return this.#stop(this.#read, { thrown });
       if (next.done) return this.#stop(this.#read, undefined);
       try {
         const text = JSON.stringify(next.value ?? null) ?? "null";
@@ -131,6 +136,25 @@ export class Mapper {
         this.#fail(this.#read, error);
       }
     }
+  }
+
+  /** Submits the unsent jobs from `deadline` on. The result stops that, and throws the error that has ended it. */
+  #sendDuringPause(deadline: number): (() => Promise<void>) | undefined {
+    if (this.#unsent.length === 0) return undefined;
+    let sending = Promise.resolve();
+    let paused = true;
+    const send = () => {
+      sending = this.#submit().then(() => {
+        if (paused && this.#unsent.length > 0) timer = setTimeout(send, Math.max(this.#sendAt - performance.now(), 0));
+      });
+      sending.catch(() => {}); // it is thrown after the pause
+    };
+    let timer = setTimeout(send, Math.max(deadline - performance.now(), 0));
+    return () => {
+      paused = false;
+      clearTimeout(timer);
+      return sending;
+    };
   }
 
   #stop(position: number, error: { thrown: unknown } | undefined): void {

@@ -161,3 +161,16 @@ test("map goes on after a job that is gone", async () => {
     [undefined, true, undefined],
   );
 });
+
+test("rows are sent while the input pauses", async () => {
+  const target = endpoint();
+  const all = rows(target, 4);
+  async function* input() {
+    yield* all.slice(0, 3);
+    for (let i = 0; i < 3; i++) (await target.next()).response.end();
+    echo(target);
+    yield* all.slice(3);
+  }
+  assert.deepEqual(keys(await collect(client.map(input()))), [0, 1, 2, 3]);
+  assert.equal(target.count, 4);
+});

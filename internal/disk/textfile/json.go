@@ -30,14 +30,31 @@ var lenient = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontext.Al
 // object that has the array under one of the names in wrappers. A value may have limit bytes.
 func NewValues(text *bufio.Reader, limit int, wrappers ...string) *Values {
 	v := &Values{in: text, limit: limit}
-	head, _ := text.Peek(4096) // the first read returns the error again
-	head = bytes.TrimSpace(head)
+	head := peekFirstValue(text)
 	v.wrapper = findWrapper(head, wrappers)
 	if v.wrapper != "" || bytes.HasPrefix(head, []byte("[")) || spansLines(head) {
 		v.unread = &io.LimitedReader{R: text}
 		v.dec = jsontext.NewDecoder(v.unread, lenient...)
 	}
 	return v
+}
+
+// peekFirstValue returns the start of a text, which has the first value unless that is long. It waits for no more than
+// that, because a pipe may pause.
+func peekFirstValue(text *bufio.Reader) []byte {
+	const most = 4096
+	for n := 1; ; {
+		head, err := text.Peek(min(max(n, text.Buffered()), most)) // the first read returns the error again
+		n = len(head) + 1
+		head = bytes.TrimSpace(head)
+		if err != nil || n > most || bytes.HasPrefix(head, []byte("[")) {
+			return head
+		}
+		_, err = jsontext.NewDecoder(bytes.NewReader(head), lenient...).ReadValue()
+		if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+			return head
+		}
+	}
 }
 
 // findWrapper returns the name under which the first object in head has an array, if that is one of names.

@@ -101,3 +101,27 @@ func TestWaitSendsOneRequestToTheNodeOfEachJob(t *testing.T) {
 		}
 	})
 }
+
+func TestMapSendsItsRowsWhileTheInputPauses(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		rows := func(yield func(client.Submission) bool) {
+			for i := 0; i < 4 && yield(s.Submission()); i++ {
+				if i == 2 {
+					time.Sleep(time.Minute)
+					if n := len(s.Target.Requests()); n != 3 {
+						t.Errorf("the target got %d calls during the pause, want 3", n)
+					}
+				}
+			}
+		}
+		results := 0
+		for j, err := range s.Node.Client().Map(t.Context(), rows, client.MapOptions{}) {
+			if results++; err != nil || j.Status != job.Completed {
+				t.Errorf("got %+v, %v", j, err)
+			}
+		}
+		if calls := len(s.Target.Requests()); results != 4 || calls != 4 {
+			t.Errorf("got %d results for %d calls, want 4", results, calls)
+		}
+	})
+}

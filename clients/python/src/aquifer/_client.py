@@ -12,7 +12,8 @@ from ._api import API, Headers, checked_id, decode_appended, decode_batch, decod
 from ._errors import APIError
 from ._events import Event
 from ._follow import afollow, follow
-from ._map import DEFAULT_MAX_UNFINISHED, END, Map, MapProgress, Next, advance
+from ._map import DEFAULT_MAX_UNFINISHED, Map, MapProgress, Next, advance
+from ._map_input import AsyncInput, Input
 from ._owners import OwnerCache
 from ._pages import apaginate, paginate
 from ._response import AsyncJobResponse, JobResponse
@@ -143,16 +144,15 @@ class Client:
         it raises MapError, after the results before it. Leaving the loop cancels nothing, and a second run with the
         same idempotency keys repeats no call.
         """
-        source = iter(jobs)
+        run = Map(self._api, ordered, max_unfinished, progress, durability)
         outcome: object = None
-        with closing(Map(self._api, ordered, max_unfinished, progress, durability).run()) as steps:
+        with closing(run.run()) as steps, closing(Input(iter(jobs), run, self._sender)) as source:
             while (step := advance(steps, outcome)) is not None:
                 if isinstance(step, Next):
-                    try:
-                        outcome = next(source, END)
-                    except Exception as error:  # noqa: BLE001 - it is raised after the results before it
-                        outcome = error
-                elif isinstance(step, dict):
+                    outcome = source.read()
+                    continue
+                source.end_batch()
+                if isinstance(step, dict):
                     outcome = None
                     yield step
                 else:
@@ -287,18 +287,15 @@ class AsyncClient:
         durability: Durability | None = None,
     ) -> AsyncGenerator[Job]:
         """See Client.map."""
-        source = aiter(jobs) if isinstance(jobs, AsyncIterable) else iter(jobs)
+        run = Map(self._api, ordered, max_unfinished, progress, durability)
         outcome: object = None
-        with closing(Map(self._api, ordered, max_unfinished, progress, durability).run()) as steps:
+        with closing(run.run()) as steps, closing(AsyncInput(jobs, run, self._sender)) as source:
             while (step := advance(steps, outcome)) is not None:
                 if isinstance(step, Next):
-                    try:
-                        outcome = next(source, END) if isinstance(source, Iterator) else await anext(source)
-                    except StopAsyncIteration:
-                        outcome = END
-                    except Exception as error:  # noqa: BLE001 - it is raised after the results before it
-                        outcome = error
-                elif isinstance(step, dict):
+                    outcome = await source.read()
+                    continue
+                source.end_batch()
+                if isinstance(step, dict):
                     outcome = None
                     yield step
                 else:

@@ -23,7 +23,7 @@ from ._wait_page import LONG_WAIT, MAX_IDS, SHORT_WAIT, read_page
 DEFAULT_MAX_UNFINISHED = 1000
 _BATCH_BYTES = 512 << 10  # half of a node's default limit on a body
 # How long a slow input is read before its jobs are submitted.
-_READ_SECONDS = 0.05
+READ_SECONDS = 0.05
 # A node that has responded once gets this many times the client's patience, because a restart can take minutes.
 _RESTART_FACTOR = 10
 
@@ -112,15 +112,22 @@ class Map:
         if self._error:
             raise self._error
 
+    def flush(self) -> Steps[None]:
+        """Submit the jobs that were read. Its steps may run only while run waits for the outcome of Next."""
+        while self._unsent:
+            yield from self._submit()
+
     def _room(self) -> int:
         return self._max_unfinished - (self._submitted - self._finished) - len(self._unsent)
 
     def _read_input(self) -> Generator[Next, Submission | Exception]:
-        deadline, size, step = time.monotonic() + _READ_SECONDS, 0, Next()
+        deadline, size, step = time.monotonic() + READ_SECONDS, 0, Next()
         for _ in range(min(self._room(), MAX_IDS)):
             if self._read >= self._end or size >= _BATCH_BYTES or (size and time.monotonic() >= deadline):
                 return
             job = yield step
+            if self._read >= self._end:  # a job was rejected during a pause
+                return
             if isinstance(job, Exception):
                 self._stop(self._read, None if job is END else job)
                 return
