@@ -97,7 +97,7 @@ func TestDefaults(t *testing.T) {
 			DefaultUpstreamProtocol: "aqueduct.v1", HoldSeconds: 60, HoldMaxSessions: 1000, HoldMaxBytes: 8 << 20,
 		},
 		AttemptTimeoutSeconds: 120, RetryMaxBackoffSeconds: 300, RetryAfterMaxSeconds: 3600,
-		MaxResponseBytes: 16 << 20, Egress: "any",
+		MaxResponseBytes: 16 << 20, Egress: "auto",
 		ResultMaxBytes: 16 << 20, QueuedTTLSeconds: 86400, CompletedTTLSeconds: 1800, FailedTTLSeconds: 7200, UsageDays: 400,
 		SpoolMaxBytes: 4 << 30, SpoolResponseMaxBytes: 256 << 20, SpoolTTLSeconds: 1800,
 		StreamDeliveryWaitMS: 2000, StreamMaxSeconds: 3600,

@@ -159,7 +159,8 @@ func TestUnusableValkeySettingsDoNotStopTheStart(t *testing.T) {
 
 func TestValkeyTimeoutIsFixedOnceItIsSetEvenToItsDefault(t *testing.T) {
 	for _, line := range []string{"AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS=50", "AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS=25"} {
-		for want, environ := range map[string][]string{"\n# " + line: nil, "\n" + line: {line}} {
+		name, _, _ := strings.Cut(line, "=")
+		for want, environ := range map[string][]string{"\n" + name + "=auto": nil, "\n" + line: {line}} {
 			c, _, _ := FromEnv(environ, "host")
 			var text strings.Builder
 			if err := c.Print(&text); err != nil || !strings.Contains(text.String(), want) {

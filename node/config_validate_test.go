@@ -42,7 +42,7 @@ func TestBadValues(t *testing.T) {
 		{"AQUIFER_PROXY_BREAKER_RETRY_MULTIPLIER=0", number + `, 1 to 100, got "0"`},
 		{"AQUIFER_PROXY_BREAKER_RETRY_MULTIPLIER=2.5", number + `, got "2.5"`},
 		{"AQUIFER_PROXY_BREAKER_DEFAULT_COOLDOWN_SECONDS=0", number + `, 1 to 3600, got "0"`},
-		{"AQUIFER_EGRESS=private", `must be one of any, public, got "private"`},
+		{"AQUIFER_EGRESS=private", `must be one of auto, any, public, got "private"`},
 		{"AQUIFER_LOG=xml", `must be one of auto, json, text, got "xml"`},
 		{"AQUIFER_LOG_LEVEL=loud", `must be one of debug, info, warn, error, got "loud"`},
 		{"PORT=http", number + `, got "http"`},

@@ -144,7 +144,7 @@ func (n *flakyNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func TestFileSubmissionKeepsTheOrderOfAKey(t *testing.T) {
 	const file = `{"user_id":"u","idempotent_key":"a","order_key":"k","method":"GET","url":"http://target.test/"}
 {"user_id":"u","idempotent_key":"b","order_key":"k","method":"GET","url":"http://target.test/"}`
-	for status, want := range map[int][]string{429: {"a", "b"}, 504: {"a", "b"}, 400: {"b"}, 500: nil} {
+	for status, want := range map[int][]string{429: {"a", "b"}, 504: {"a", "b"}, 400: {}, 500: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			node := &flakyNode{status: status}
 			c, err := client.New("http://node.test", client.InProcess(node))

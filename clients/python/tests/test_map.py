@@ -243,7 +243,7 @@ def test_rows_are_sent_while_an_async_input_pauses(job: aquifer.Submission, targ
         for i, row in enumerate(rows(job, 6)):
             yield row
             async with asyncio.timeout(PATIENCE):
-                while i % 3 == 2 and len(target.calls) <= i:  # noqa: ASYNC110 - the target is in another thread
+                while i % 3 == 2 and len(target.calls) <= i:
                     await asyncio.sleep(0.01)
 
     async def run() -> list[aquifer.Job]:

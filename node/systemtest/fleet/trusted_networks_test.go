@@ -2,7 +2,6 @@ package fleet_test
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -49,18 +48,15 @@ func TestProxyOnLoopbackDoesNotOpenANodeWithoutSettings(t *testing.T) {
 		{"X-Forwarded-For", "::ffff:127.0.0.1, unknown", nil, http.StatusOK},
 		{"X-Forwarded-For", "198.51.100.7", []string{"loopback"}, http.StatusOK},
 	} {
-		nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
-			n := f.Node("node", trusts(c.networks...))
+		fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+			s.FromLoopback()
 			for path, want := range map[string]int{"/jobs": c.want, "/ready": http.StatusOK} {
-				r, w := httptest.NewRequest(http.MethodGet, "http://localhost"+path, nil), httptest.NewRecorder()
-				r.RemoteAddr = "127.0.0.1:4711"
-				r.Header.Set(c.header, c.value)
-				n.Handler().ServeHTTP(w, r)
-				if w.Code != want || want != http.StatusOK && !strings.Contains(w.Body.String(), "AQUIFER_TRUSTED_NETWORKS=loopback") {
-					t.Errorf("%s with %+v: got %d %s", path, c, w.Code, w.Body)
+				status, _, body := s.Send(http.MethodGet, path, nil, map[string]string{c.header: c.value})
+				if status != want || want != http.StatusOK && !strings.Contains(body, "AQUIFER_TRUSTED_NETWORKS=loopback") {
+					t.Errorf("%s with %+v: got %d %s", path, c, status, body)
 				}
 			}
-		})
+		}, trusts(c.networks...))
 	}
 }
 

@@ -48,7 +48,9 @@ func TestObservingKeepsTheWebhookAtAnyNode(t *testing.T) {
 
 func TestAdminTokenOnlyObservesAtAnyNode(t *testing.T) {
 	const admin = "token-of-the-operator"
-	fixture.Pair(t, func(t *testing.T, r *fixture.Cluster, tenant string) {
+	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
+		r.Nodes[0].Client().Token, r.Nodes[1].Client().Token = fixture.APIToken, fixture.APIToken
+		tenant := r.TenantOf(r.Nodes[0])
 		for _, entry := range r.Nodes {
 			r.Node = entry
 			for token, want := range map[string]job.WebhookState{admin: job.WebhookDelivered, fixture.APIToken: job.WebhookSkipped} {
@@ -59,7 +61,7 @@ func TestAdminTokenOnlyObservesAtAnyNode(t *testing.T) {
 				}
 			}
 		}
-	}, fixture.RequiresToken, func(c *node.Config) { c.Auth.AdminTokens = append(c.Auth.AdminTokens, admin) })
+	}, fixture.RequiresToken, func(c *node.Config) { c.Auth.AdminTokens = []string{admin} })
 }
 
 func TestStalledObserverDoesNotDelayTheWebhook(t *testing.T) {

@@ -17,7 +17,7 @@ from ._steps import AsyncSender, Sender
 
 
 class Input:
-    """A thread submits the jobs. It may use the map only while it holds the lock, which the caller has at other times."""
+    """A thread submits the jobs. The lock guards the map, and the caller releases it only to wait for the input."""
 
     def __init__(self, jobs: Iterator[Submission], run: Map, sender: Sender) -> None:
         self._jobs, self._map, self._sender = jobs, run, sender
@@ -89,7 +89,9 @@ class AsyncInput:
                 self._task = asyncio.get_running_loop().create_task(self._flush())
         self._paused = True
         try:
-            outcome: object = next(self._jobs, END) if isinstance(self._jobs, Iterator) else await anext(self._jobs, END)
+            outcome: object = (
+                next(self._jobs, END) if isinstance(self._jobs, Iterator) else await anext(self._jobs, END)
+            )
         except Exception as error:  # noqa: BLE001 - it is raised after the results before it
             outcome = error
         self._paused = False
