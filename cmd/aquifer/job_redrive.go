@@ -59,6 +59,8 @@ func (c *redriveCommand) Run(p *process, node *client.Client) (err error) {
 	return c.print(p, receipt)
 }
 
+const needsReceiver = "--webhook-header with a filter needs --receiver HOST, so that no other receiver gets the header"
+
 func (c *redriveCommand) redriveMatching(p *process, node *client.Client, changes client.HeaderChanges) error {
 	q, err := c.Filter.query()
 	switch {
@@ -66,6 +68,8 @@ func (c *redriveCommand) redriveMatching(p *process, node *client.Client, change
 		return err
 	case len(changes.Headers) > 0 && q.Target == "":
 		return fail(exitUsage, "--header with a filter needs --target HOST, so that no other host gets the header")
+	case len(changes.WebhookHeaders) > 0 && q.Receiver == "":
+		return fail(exitUsage, needsReceiver)
 	case q.Webhook != "" && q.Status == job.Completed && !c.Again:
 		return fail(exitUsage, "--webhook with --status completed needs --webhook-only to send only the webhooks, "+
 			"or --again to run the completed jobs again")
@@ -99,7 +103,7 @@ func (c *redriveCommand) redeliver(p *process, node *client.Client, headers map[
 	case q.Webhook == "":
 		return fail(exitUsage, "--webhook-only with a filter needs a state, such as --webhook rejected or --webhook failed")
 	case len(headers) > 0 && q.Receiver == "":
-		return fail(exitUsage, "--webhook-header with a filter needs --receiver HOST, so that no other receiver gets the header")
+		return fail(exitUsage, needsReceiver)
 	}
 	defer c.Filter.noteLeftOut(p.stderr, q)
 	defer noteOldest(p.stderr, q)

@@ -31,6 +31,10 @@ func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
 		return h.fail(w, r, fault.New(fault.Invalid,
 			"target must name one host, so that no other gets the new headers, got none"))
 	}
+	if len(d.changes.WebhookHeaders) > 0 && filter.query.Receiver == "" {
+		return h.fail(w, r, fault.New(fault.Invalid,
+			"receiver must name one host, so that no other gets the new webhook headers, got none"))
+	}
 	serve := func(w http.ResponseWriter, r *http.Request, f jobFilter) int { return h.redrivePage(w, r, f, d) }
 	return h.applyChange(w, r, change{filter: filter, body: d.raw, empty: changePage{Redriven: []receipt{}}, serve: serve})
 }

@@ -257,10 +257,11 @@ func TestRedriveByFilterWithHeadersNeedsATarget(t *testing.T) {
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		acceptOnly(s.Target, "fresh")
 		s.Ended(s.Submit(withStaleKey))
-		const body = `{"headers": {"Authorization": "fresh"}}`
-		status, text := s.Ask(http.MethodPost, "/jobs/redrive?response_status=401", body)
-		if status != http.StatusBadRequest || !strings.Contains(text, "target must") {
-			t.Errorf("got %d %s", status, text)
+		for field, want := range map[string]string{"headers": "target must", "webhook_headers": "receiver must"} {
+			status, text := s.Ask(http.MethodPost, "/jobs/redrive?response_status=401", `{"`+field+`": {"Authorization": "fresh"}}`)
+			if status != http.StatusBadRequest || !strings.Contains(text, want) {
+				t.Errorf("%s: got %d %s", field, status, text)
+			}
 		}
 		s.Node.WaitIdle()
 		s.WantTargetRequests(1)
