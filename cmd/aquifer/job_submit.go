@@ -42,7 +42,7 @@ type jobFlags struct {
 	Header            []string       `sep:"none" help:"Header of the request, such as 'Accept: text/plain'. May be repeated." placeholder:"'NAME: VALUE'"`
 	Body              string         `xor:"body" help:"Body of the request." placeholder:"TEXT"`
 	BodyFile          string         `xor:"body" help:"File with the body of the request; - is standard input." placeholder:"PATH"`
-	MaxRetries        *int           `help:"Retries after a failed attempt: 0 to 100, or --max-retries=-1 to retry until the deadline (default: 14, or 4 with an order key)." placeholder:"N"`
+	MaxRetries        *int           `help:"Retries after a failed attempt: 0 to 100, or --max-retries=-1 to retry until the deadline (default: 14)." placeholder:"N"`
 	WebhookMaxRetries *int           `help:"Retries of the webhook: 0 to 100, or --webhook-max-retries=-1 for 24 hours (default: 10)." placeholder:"N"`
 	Timeout           *time.Duration `help:"Timeout of one attempt, such as 30s; 0 for none (default: the target's)." placeholder:"TIME"`
 	Delay             time.Duration  `help:"Hold the job back for this long, such as 90m; at most 720h." placeholder:"TIME"`
