@@ -31,7 +31,7 @@ func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
 		return h.fail(w, r, fault.New(fault.Invalid,
 			"target must name one host, so that no other gets the new headers, got none"))
 	}
-	if len(d.changes.WebhookHeaders) > 0 && filter.query.Receiver == "" {
+	if len(d.changes.WebhookHeaders) > 0 && (filter.receiver == "" || filter.receiver == anyReceiver) {
 		return h.fail(w, r, fault.New(fault.Invalid,
 			"receiver must name one host, so that no other gets the new webhook headers, got none"))
 	}
