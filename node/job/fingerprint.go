@@ -1,7 +1,6 @@
 package job
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"net/url"
 	"slices"
@@ -43,8 +42,8 @@ func (r *Request) Fingerprint() PayloadHash {
 	if r.LostCredentials() {
 		return r.Removed().Fingerprint
 	}
-	if r.Attached {
-		return PayloadHash{}
+	if r.Attached || r.Submitted != (PayloadHash{}) {
+		return r.Submitted
 	}
 	b := appendLengthPrefixed(nil, r.Method, withoutURLCredentials(r.URL), r.PoolID, strconv.FormatBool(r.Relayed))
 	for _, h := range r.Headers {
@@ -84,7 +83,25 @@ func identifiesJob(name string) bool {
 	if strings.HasPrefix(name, "x-b3-") || strings.HasPrefix(name, "x-datadog-") {
 		return false
 	}
-	return isIdempotencyHeader(name) || !Secret(name)
+	return isIdempotencyHeader(name) || !Secret(name) || namesData(name)
+}
+
+// namesData reports whether a header with a Secret name says what a request is about, as X-Routing-Key does. To hide
+// such a value does no harm, but to ignore it would drop a job.
+func namesData(name string) bool {
+	letters := strings.Map(lowerLetter, name)
+	if kind, ok := strings.CutSuffix(letters, "key"); ok {
+		return !endsInAny(kind, "api", "access", "auth", "secret", "subscription", "license", "app", "application",
+			"functions", "master", "private", "client", "consumer", "admin", "service", "session", "hmac")
+	}
+	if kind, ok := strings.CutSuffix(letters, "token"); ok {
+		return endsInAny(kind, "page", "next", "continuation", "cursor", "sync", "delta", "device", "push", "lock")
+	}
+	return strings.HasSuffix(letters, "id")
+}
+
+func endsInAny(s string, suffixes ...string) bool {
+	return slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(s, suffix) })
 }
 
 // isIdempotencyHeader reports whether a header is the target's own idempotency key, which only looks like a credential.
@@ -99,20 +116,18 @@ func withoutURLCredentials(raw string) string {
 	kept := slices.DeleteFunc(strings.Split(query, "&"), func(parameter string) bool {
 		name, _, _ := strings.Cut(parameter, "=")
 		name, _ = url.QueryUnescape(name) // a malformed name stays
-		letters := bytes.Map(lowerLetter, []byte(name))
-		switch string(letters) {
+		letters := strings.Map(lowerLetter, name)
+		switch letters {
 		case "sig", "auth", "jwt", "xamzdate", "xgoogdate":
 			return true
 		}
-		return slices.ContainsFunc([]string{
-			"apikey", "apitoken", "accesskey", "accesstoken", "authtoken", "securitytoken", "clientsecret",
-			"credential", "signature",
-		}, func(part string) bool { return bytes.Contains(letters, []byte(part)) })
+		return endsInAny(letters, "apikey", "apitoken", "accesskey", "accesstoken", "authtoken", "securitytoken",
+			"clientsecret", "credential", "credentials", "signature")
 	})
 	return path + "?" + strings.Join(kept, "&")
 }
 
-// lowerLetter is a mapping for bytes.Map that keeps only ASCII letters, in lower case.
+// lowerLetter is a mapping for strings.Map that keeps only ASCII letters, in lower case.
 func lowerLetter(r rune) rune {
 	if lower := r | 0x20; 'a' <= lower && lower <= 'z' {
 		return lower

@@ -55,7 +55,11 @@ func TestCredentialsAndTraceHeadersMakeNoOtherJob(t *testing.T) {
 		"Authorization": true, "x-api-key": true, "Cookie": true, "Stripe-Signature": true, "Traceparent": true,
 		"X-B3-SpanId": true, "X-Request-ID": true, "?access_token": true, "?api-key": true, "?X-Amz-Signature": true,
 		"Idempotency-Key": false, "PayPal-Request-Id": false, "Stripe-Account": false, "?key": false,
-		"?page_token": false, "?code": false,
+		"?page_token": false, "?code": false, "X-Routing-Key": false, "X-Object-Key": false, "Surrogate-Key": false,
+		"x-ms-documentdb-partitionkey": false, "X-Device-Token": false, "X-Sync-Token": false, "X-Session-Id": false,
+		"?signature_request_id": false, "?credential_id": false, "?access_key_id": false,
+		"Ocp-Apim-Subscription-Key": true, "X-Auth-Key": true, "X-Vault-Token": true, "Private-Token": true,
+		"X-Hub-Signature-256": true, "X-Amz-Security-Token": true, "?X-Amz-Credential": true,
 	} {
 		with := func(value string) *job.Request {
 			return payment(func(r *job.Request) {

@@ -64,6 +64,9 @@ type Request struct {
 	BatchLine *BatchLine `cbor:"31,keyasint,omitempty"`
 	// RecordOwner is set only for a record, and takes the place of UserID when a cluster places the record. See Job.IsRecord.
 	RecordOwner string `cbor:"32,keyasint,omitempty"`
+	// Submitted is the Fingerprint of what the client sent, if a redrive has changed it and the rerun has the
+	// idempotency key. The client does not know of that change, so its repeat must still match.
+	Submitted PayloadHash `cbor:"44,keyasint,omitzero"`
 }
 
 // Call is what a node has found out about a request to a named route.

@@ -126,7 +126,9 @@ func (h *handler) proxyDuplicate(w http.ResponseWriter, r *http.Request, got int
 	body := receiptOf(got)
 	setWarnings(w.Header(), slices.Concat(body.Warnings, warnings(w.Header())))
 	switch {
-	case err != nil && asFault(err).Kind == fault.NotFound: // the job is on another node
+	case err != nil && asFault(err).Kind == fault.NotFound: // the job is on another node, or gone
+		// Without the job, the node cannot compare the credentials.
+		body.PayloadMismatch = body.PayloadMismatch || changed != nil && changed.Scope != job.ScopeShared
 		return writeJSON(w, http.StatusOK, body)
 	case err != nil:
 		return h.fail(w, r, err)

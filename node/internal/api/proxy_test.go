@@ -110,6 +110,11 @@ func TestProxyDuplicates(t *testing.T) {
 	if want := `{"job_id":"` + idOf(1).String() + `","status":"completed","duplicate":true,"result_key":"where"}` + "\n"; resp.StatusCode != 200 || body != want {
 		t.Errorf("elsewhere: %d %s", resp.StatusCode, body)
 	}
+	if _, body := call(t, f, valid, func(context.Context, intake.Submission) (proxy.Result, error) {
+		return proxy.Result{ID: idOf(1), Status: job.Completed, Duplicate: true, Inexact: true}, nil
+	}); !strings.Contains(body, `"payload_mismatch":true`) {
+		t.Errorf("elsewhere, perhaps with other credentials: %s", body)
+	}
 	f.put(ended(queuedJob(1, 1), job.Result{Status: 201, Body: []byte("\xff"), ContentType: "x/y"}))
 	if _, body := call(t, f, valid, known); !strings.Contains(body, `"result":{"response_status":201,"content_type":"x/y","body":"/w==","body_encoding":"base64","body_truncated":false}`) {
 		t.Errorf("ended: %s", body)

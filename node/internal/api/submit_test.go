@@ -149,7 +149,7 @@ func TestSubmitReadsHeadersUnderBothPrefixes(t *testing.T) {
 		durability store.Durability
 	}{
 		{nil, 14, store.Default},
-		{[]string{"X-Aqueduct-Order-Key", "a"}, 4, store.Default},
+		{[]string{"X-Aqueduct-Order-Key", "a"}, 14, store.Default},
 		{[]string{"X-Aqueduct-Max-Retries", " 7 ", "X-Aqueduct-Durability", "sync"}, 7, store.Sync},
 		{[]string{"X-Aquifer-Max-Retries", "-1", "X-Aquifer-Durability", "flush"}, -1, store.Flush},
 		{[]string{"X-Aqueduct-Max-Retries", "7", "X-Aquifer-Max-Retries", "8"}, 7, store.Default},

@@ -2,6 +2,7 @@ package storage_test
 
 import (
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -89,6 +90,25 @@ func TestFailedRerunOfASuccessHoldsTheKeyAsLongAsItsOriginal(t *testing.T) {
 		id := p.rerun(p.run(200), 400)
 		stopFor(s, 23*time.Hour)
 		p.wantDuplicateOf(id)
+	})
+}
+
+func TestRepeatFindsARerunWhoseHeadersAnOperatorHasChanged(t *testing.T) {
+	fixture.OnBothStores(t, func(t *testing.T, s *fixture.Stage) {
+		p := newPayment(s)
+		id := p.run(400)
+		for i, status := range []int{400, 200} {
+			s.Target.Reply(nodetest.Status(status))
+			changes := client.HeaderChanges{Headers: map[string]string{"X-Api-Version": strconv.Itoa(i)}}
+			got, err := s.Node.Client().RedriveWith(t.Context(), id, changes)
+			if err != nil {
+				t.Fatal(err)
+			}
+			id = s.Ended(got.JobID).JobID
+		}
+		stopFor(s, 3*time.Hour)
+		p.wantDuplicateOf(id)
+		s.WantTargetRequests(3)
 	})
 }
 

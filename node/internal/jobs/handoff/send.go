@@ -99,7 +99,7 @@ func withoutInheritedKeys(work []store.Handed) []store.Handed {
 	work = slices.Clone(work)
 	for i, h := range work {
 		work[i].Job = new(*h.Job)
-		work[i].Job.Inherited = job.InheritedKey{}
+		work[i].Job.Inherited, work[i].Job.Request.Submitted = job.InheritedKey{}, job.PayloadHash{}
 	}
 	return work
 }

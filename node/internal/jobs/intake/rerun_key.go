@@ -34,11 +34,15 @@ func (in *Intake) submitRerun(ctx context.Context, old job.Snapshot, q *job.Requ
 			r.replaces = last // it may differ in the headers that its redrive has set
 		}
 	}
+	q.Submitted = job.PayloadHash{}
+	if first := &old.Job.Request; r.key != (job.InheritedKey{}) && q.Fingerprint() != first.Fingerprint() {
+		q.Submitted = first.Fingerprint()
+	}
 	for range maxRerunTries {
 		got, err := in.tryRerun(ctx, Submission{Request: q, rerun: r})
 		switch {
 		case got.PayloadMismatch, fault.Is(err, fault.Mismatch):
-			r.key = job.InheritedKey{}
+			r.key, q.Submitted = job.InheritedKey{}, job.PayloadHash{}
 		case err != nil:
 			return got, err
 		case got.Duplicate && again:
