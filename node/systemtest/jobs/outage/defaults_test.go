@@ -92,7 +92,7 @@ func TestDefaultRetriesDependOnTheFailure(t *testing.T) {
 		"timeouts":            {[]nodetest.Reply{hang}, fixture.NoWebhook, 5},
 		"late resets":         {[]nodetest.Reply{nodetest.Reset().Late(8 * time.Second)}, fixture.NoWebhook, 5},
 		"timeouts after 500s": {[]nodetest.Reply{st(500), st(500), st(500), hang}, fixture.NoWebhook, 8},
-		"an order key":        {[]nodetest.Reply{st(500)}, ordered, 5},
+		"an order key":        {[]nodetest.Reply{st(500)}, ordered, 15},
 		"an unknown host":     {[]nodetest.Reply{st(500)}, fixture.To("http://mistyped.test/"), 5},
 	} {
 		t.Run(name, func(t *testing.T) {
