@@ -222,6 +222,7 @@ def test_map_goes_on_after_a_job_that_is_gone(proxy: Proxy, job: aquifer.Submiss
     assert [result.get("job_gone", False) for result in results] == [False, True, False]
 
 
+@pytest.mark.parametrize("portal", ["sync"], indirect=True)  # a blocking input would stop the event loop
 def test_rows_are_sent_while_the_input_pauses(client: aquifer.Client, job: aquifer.Submission, target: Target) -> None:
     caller = threading.current_thread()
 
