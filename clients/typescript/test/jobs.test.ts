@@ -60,7 +60,7 @@ test("bad arguments are rejected", async () => {
     assert.throws(() => new Client(url), /url must be/);
   }
   for (const id of ["", ".."]) await assert.rejects(client.get(id), /id must be/);
-  await assert.rejects(new Client(node, { reconnectTimeoutMs: -1 }).wait("1"), /reconnectTimeoutMs must be/);
+  await assert.rejects(new Client(node, { reconnectTimeoutMs: -1 }).wait("1".repeat(32)), /reconnectTimeoutMs must be/);
 });
 
 test("a batch has a receipt or an error for each job", async () => {
@@ -104,7 +104,7 @@ test("events continue after a cut, each once", async (t) => {
 test("wait gives up on an unreachable node", async (t) => {
   const link = await startLink(t, node);
   link.down = true;
-  await assert.rejects(new Client(link.url, { reconnectTimeoutMs: 100 }).wait("1"), TypeError);
+  await assert.rejects(new Client(link.url, { reconnectTimeoutMs: 100 }).wait("1".repeat(32)), TypeError);
 });
 
 test("a signal ends the events and leaves the job", async () => {
