@@ -20,7 +20,7 @@ func canonicalJSON(body []byte) (_ []byte, ok bool) {
 		return nil, false
 	}
 	_, err := dec.ReadToken()
-	return text, err == io.EOF //nolint:errorlint // the decoder does not wrap it
+	return text, err == io.EOF
 }
 
 // appendCanonical appends the decoder's next value.

@@ -130,11 +130,13 @@ func (s *Service) involved(region string, d time.Duration) bool {
 func (s *Service) serveKey(ctx context.Context, q keyQuery) (*keylookup.Found, error) {
 	holder, err := store.FindKey(ctx, s.Store, q.Key)
 	var stored job.Snapshot
-	if err == nil && holder.OnlyRepeats && !q.Same(holder.Hashes()) {
+	switch {
+	case err != nil:
+	case holder.OnlyRepeats && !q.Same(holder.Hashes()):
 		err = store.ErrNotFound
-	} else if err == nil && holder.Gone != "" {
+	case holder.Gone != "":
 		return keylookup.DescribeGone(holder), nil
-	} else if err == nil {
+	default:
 		stored, err = s.Store.Get(ctx, holder.ID)
 	}
 	switch {
