@@ -235,8 +235,8 @@ func TestStrictNodeRejectsAnotherPayload(t *testing.T) {
 	}
 }
 
-// Spacing in a JSON body is part of the body, so it counts as another payload.
-func TestSpacingIsPartOfThePayload(t *testing.T) {
+// The payload hash covers every byte of the body. Only the fingerprint ignores the spelling of JSON.
+func TestSpacingChangesThePayloadHash(t *testing.T) {
 	a := submitted(t, with("body", `"{\"a\":1}"`)).Request.Payload()
 	b := submitted(t, with("body", `"{\"a\": 1}"`)).Request.Payload()
 	again := submitted(t, strings.ReplaceAll(with("body", `"{\"a\":1}"`), ",", " , ")).Request.Payload()
