@@ -137,7 +137,7 @@ var (
 
 	_ = []any{(*client.Client).Peek, (*client.Client).RedriveAgain, (*client.Client).Append}
 	_ = client.SessionName{ID: "", UserID: "", Route: "", Host: ""}.WebhookURL
-	_ = []any{node.Config{}.Auth.TrustedNetworks, node.Config{}.EgressAllow, node.StoreOptions{}.History}
+	_ = []any{node.Config{}.Auth.TrustedNetworks, node.Config{}.Egress, node.Config{}.EgressAllow, node.StoreOptions{}.History}
 	_ = node.Config{
 		Targets: node.Targets{Hosts: map[string]node.Target{"api.example.com": {RPS: 5, MaxConcurrent: 2, Metering: node.Metering{}}}},
 		Routes: map[string]node.Route{"llm": {
