@@ -35,10 +35,13 @@ func Describe(s job.Snapshot) *Found {
 	if hold == job.KeyFree {
 		return nil
 	}
+	return describe(s, hold == job.KeyHeldForRepeats)
+}
+
+func describe(s job.Snapshot, onlyRepeats bool) *Found {
 	return &Found{
 		ID: s.Job.ID, Status: s.State.Phase(), Payload: s.Job.Request.Payload(), Cancelled: s.State.Cancelled(),
-		OnlyRepeats: hold == job.KeyHeldForRepeats, Rerun: s.Job.InheritsKey(),
-		Fingerprint: s.Job.Request.Fingerprint(),
+		Fingerprint: s.Job.Request.Fingerprint(), OnlyRepeats: onlyRepeats, Rerun: s.Job.InheritsKey(),
 	}
 }
 

@@ -193,13 +193,10 @@ func (s *Service) lookUp(ctx context.Context, key job.Key, t tenant) (resp respo
 		resp.Repeat = DescribeGone(holder)
 	case err == nil && mayFreeKey(&found):
 		resp.Busy = true
+	case err == nil && holder.OnlyRepeats:
+		resp.Repeat = describe(found, true)
 	case err == nil:
-		resp.Job = &Found{ID: holder.ID, Status: found.State.Phase(), Payload: holder.Payload, Cancelled: found.State.Cancelled()}
-		resp.Job.Fingerprint = found.Job.Request.Fingerprint()
-		if resp.Job.OnlyRepeats = holder.OnlyRepeats; holder.OnlyRepeats {
-			resp.Repeat = resp.Job
-			resp.Job = nil
-		}
+		resp.Job = describe(found, false)
 	case !errors.Is(err, store.ErrNotFound):
 		return resp, err
 	case !hasUser && key.Scope == job.ScopeUser && !s.summary.lacks(t):

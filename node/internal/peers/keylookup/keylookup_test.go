@@ -252,3 +252,23 @@ func TestSlowPeerThatGetsTheTenantDuringALookupIsAwaited(t *testing.T) {
 		a.submit(held, "duplicate", lookupTimeout)
 	})
 }
+
+func TestRerunOutranksACopyOfItsOriginalOnAnotherPeer(t *testing.T) {
+	group(t, 3, func(t *testing.T, nodes []*testNode) {
+		a, b, c := nodes[0], nodes[1], nodes[2]
+		payment := keyOf("ada", "payment")
+		c.submit(keyOf("ada", "earlier"), "accepted", 0)
+		b.submit(payment, "accepted", 0)
+		c.add(payment)
+		c.mu.Lock()
+		rerun := c.jobs[1]
+		rerun.Inherited.From = 1
+		c.mu.Unlock()
+		c.delay.Store(int64(time.Millisecond)) // the original's node responds first
+		found, done, err := a.service.Load().Find(t.Context(), &payment)
+		defer done()
+		if err != nil || found == nil || found.ID != rerun.ID {
+			t.Errorf("got %+v, %v; want %s", found, err, rerun.ID)
+		}
+	})
+}
