@@ -90,7 +90,7 @@ func TestUsersJobLosesPublicOnlyOnlyAtV0120(t *testing.T) {
 	}
 }
 
-func TestRerunLosesItsKeyOnlyAtV0130(t *testing.T) {
+func TestUnfinishedRerunKeepsItsKeyAndDoesNotMoveToV0130(t *testing.T) {
 	for _, isOlder := range []bool{false, true} {
 		bubble(t, func(t *testing.T) {
 			w := newWorld(t, "a", "b")
@@ -99,10 +99,14 @@ func TestRerunLosesItsKeyOnlyAtV0130(t *testing.T) {
 			_, err := a.Insert(t.Context(), j, store.Default)
 			a.ok(err)
 			a.giver.Transport = olderPeer{w, func(h store.Handed) bool { return isOlder && h.Job.InheritsKey() }}
-			w.want(a.drain(time.Minute), handoff.Report{Handed: 1})
-			got, err := w.nodes["b"].Get(t.Context(), j.ID)
+			holder, report := "b", handoff.Report{Handed: 1}
+			if isOlder {
+				holder, report = "a", handoff.Report{Left: 1}
+			}
+			w.want(a.drain(time.Minute), report)
+			got, err := w.nodes[holder].Get(t.Context(), j.ID)
 			a.ok(err)
-			w.want(got.Job.InheritsKey(), !isOlder)
+			w.want(got.Job.InheritsKey(), true)
 		})
 	}
 }

@@ -72,7 +72,7 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 	text, err := io.ReadAll(io.LimitReader(got.Body, maxResponseBytes))
 	lacksField := got.StatusCode == http.StatusBadRequest && bytes.Contains(text, []byte("unknown field"))
 	switch {
-	case lacksField && slices.ContainsFunc(work, inheritsKey):
+	case lacksField && slices.ContainsFunc(work, inheritsKey) && !slices.ContainsFunc(work, isUnfinished):
 		return g.post(ctx, peer, path, withoutInheritedKeys(work))
 	case lacksField && slices.ContainsFunc(work, isHistory):
 		return nil, invalidBatch, errKeepsNoHistory
@@ -94,7 +94,10 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 
 func inheritsKey(h store.Handed) bool { return h.Job.InheritsKey() }
 
-// withoutInheritedKeys returns a batch for v0.13.0, whose reruns have no idempotency key.
+func isUnfinished(h store.Handed) bool { return !h.Finished() }
+
+// withoutInheritedKeys returns copies of finished jobs for v0.13.0, whose reruns have no idempotency key. An unfinished
+// rerun must not move there, or no job would hold its key, and a repeat would run.
 func withoutInheritedKeys(work []store.Handed) []store.Handed {
 	work = slices.Clone(work)
 	for i, h := range work {
