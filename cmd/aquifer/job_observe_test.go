@@ -8,7 +8,7 @@ import (
 
 func TestCommandsLeaveTheWebhookAlone(t *testing.T) {
 	for _, command := range []string{
-		"job submit --url http://a/ --webhook http://b/ --wait", "job watch " + someID, "job watch --observe " + someID,
+		"job submit --url http://a/ --webhook http://b/ --wait", "job watch " + someID,
 	} {
 		observed := make(chan bool, 1)
 		got := against(t, func(w http.ResponseWriter, r *http.Request) {

@@ -22,11 +22,10 @@ type submitCommand struct {
 	File     nonEmpty `help:"Submit the jobs in this file, which has one JSON job on each line, or is a JSON array; - is standard input." placeholder:"PATH"`
 	FromLine int      `help:"Skip the lines of --file before this one." placeholder:"N"`
 
-	Job     jobFlags `embed:"" group:"The job:"`
-	Sync    bool     `help:"Wait until the job is on disk, whatever the node's own setting is."`
-	Wait    bool     `help:"Wait for the job to finish and print its events, or with --file each finished job as a line of JSON. The exit code is 3 if a job failed."`
-	Observe bool     `hidden:"" help:"Has no effect, because --wait always leaves the webhook alone."`
-	JSON    bool     `name:"json" help:"Print the node's response, and with --wait the events, as JSON."`
+	Job  jobFlags `embed:"" group:"The job:"`
+	Sync bool     `help:"Wait until the job is on disk, whatever the node's own setting is."`
+	Wait bool     `help:"Wait for the job to finish and print its events, or with --file each finished job as a line of JSON. The exit code is 3 if a job failed."`
+	JSON bool     `name:"json" help:"Print the node's response, and with --wait the events, as JSON."`
 	nodeFlags
 }
 

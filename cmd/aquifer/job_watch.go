@@ -17,9 +17,8 @@ const fromStart = "0"
 
 // watchCommand prints a job's events.
 type watchCommand struct {
-	ID      nonEmpty `arg:"" name:"id" help:"Id of the job."`
-	JSON    bool     `name:"json" help:"Print each event as a line of JSON."`
-	Observe bool     `hidden:"" help:"Has no effect, because the command always leaves the webhook alone."`
+	ID   nonEmpty `arg:"" name:"id" help:"Id of the job."`
+	JSON bool     `name:"json" help:"Print each event as a line of JSON."`
 	nodeFlags
 }
 

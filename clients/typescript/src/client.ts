@@ -34,7 +34,7 @@ export interface CallOptions {
 }
 
 export interface WatchOptions extends CallOptions {
-  /** Leaves the job's webhook alone. Otherwise the node skips the webhook if `events` receives the result as the job finishes. */
+  /** Leaves the job's webhook alone. Otherwise the node skips the webhook if this call receives the result as the job finishes. */
   observe?: boolean | undefined;
 }
 
@@ -174,7 +174,7 @@ export class Client {
    *
    * It leaves the job's webhook alone. Calls without `headers` share their requests.
    */
-  async wait(id: string, options: WatchOptions = {}): Promise<Outcome> {
+  async wait(id: string, options: CallOptions = {}): Promise<Outcome> {
     if (options.headers) return this.#streamedOutcome(id, options);
     jobPath(id); // throws for a bad ID
     const { job_id, status, result } = await this.#waits.wait(id, options.signal);

@@ -67,14 +67,14 @@ func NewShares(c SharesConfig) *Shares {
 // level is the size of the store without its history, and its limit, in bytes. A limit of 0 means none.
 type level struct{ used, limit int64 }
 
-func (l level) tenth() int64   { return l.limit / 10 }
-func (l level) isShort() bool  { return l.limit > 0 && l.used > l.limit-l.tenth() }
-func (l level) isNearly() bool { return l.limit > 0 && l.used > l.limit-2*l.tenth() }
+func (l level) tenth() int64        { return l.limit / 10 }
+func (l level) isShort() bool       { return l.limit > 0 && l.used > l.limit-l.tenth() }
+func (l level) isNearlyShort() bool { return l.limit > 0 && l.used > l.limit-2*l.tenth() }
 
 // level reads the store's level, and starts the counts in time.
 func (s *Shares) level() (l level) {
 	l.used, l.limit = s.Gate.DBUse()
-	if l.isNearly() {
+	if l.isNearlyShort() {
 		chans.Notify(s.wake)
 	}
 	return l
@@ -209,7 +209,7 @@ func (s *Shares) Run(ctx context.Context) error {
 		began := time.Now()
 		var held *holdings
 		var err error
-		if l := s.level(); l.isNearly() { // which also asks for the next count
+		if l := s.level(); l.isNearlyShort() { // which also asks for the next count
 			held, err = countHoldings(ctx, s.Store, l)
 		}
 		if err != nil && ctx.Err() == nil {
