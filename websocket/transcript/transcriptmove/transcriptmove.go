@@ -81,7 +81,7 @@ type Copy struct {
 	Moving bool
 	// Left means that the node only remembers having given the transcript away.
 	Left bool
-	// Current means that the node, and any that has relayed its answer, runs a later release than v0.12.0.
+	// Current is true in every answer to a search. Without it, v0.13.0 refuses to send appends to the copy.
 	Current bool
 
 	// Only List sets these.

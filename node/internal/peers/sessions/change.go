@@ -72,9 +72,7 @@ func (s *Service) apply(ctx context.Context, c websocket.Change, inRegion bool) 
 			return done, err
 		}
 	}
-	h := handshake{
-		session: c.Session, inRegion: inRegion, listed: true, starts: c.Writes(), isChange: true, needsCurrent: true,
-	}
+	h := handshake{session: c.Session, inRegion: inRegion, listed: true, starts: c.Writes(), isChange: true}
 	err = s.withRoute(ctx, h, func(to route) (err error) {
 		if to.unfound && !h.starts {
 			return nil
@@ -104,8 +102,6 @@ func (s *Service) applyAt(ctx context.Context, to route, c websocket.Change) (we
 	defer cancel()
 	m, err := exchange.Send(ctx, peers, place, changePath, changeMessage{Change: c, WholeRegion: to.region != ""})
 	switch {
-	case errors.Is(err, errors.ErrUnsupported):
-		err = errOlder
 	case err != nil:
 		err = unavailable(place)
 	case m.Moving:

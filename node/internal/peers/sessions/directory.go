@@ -29,8 +29,8 @@ const (
 	listPage = 100_000
 	// announcedTime is how long an announcement overrules a list, which may have been made before it.
 	announcedTime = time.Minute
-	// formerTime is how long the sessions of a place that is gone are remembered: as long as a failed job's result.
-	formerTime = 14 * 24 * time.Hour
+	// formerTime is how long the sessions of a place that is gone are remembered: as long as a chat is kept.
+	formerTime = 30 * 24 * time.Hour
 )
 
 // fate is what the directories say of a session that no place has reported. The highest one counts.
@@ -176,7 +176,7 @@ func fateOf(key transcript.Key, members, regions answers, withRegions bool) (wor
 		}
 	}
 	for place, a := range places {
-		if a.Incomplete && !a.Current || a.mayHideTranscripts() && !a.Incomplete && !listed[place] {
+		if a.mayHideTranscripts() && !a.Incomplete && !listed[place] {
 			raise(unsure, place)
 		}
 	}

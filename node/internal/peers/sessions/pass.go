@@ -100,8 +100,7 @@ func (s *Service) receivers() (prefix string, ids []string) {
 	if region := s.Regions.DrainedTo(); region != "" {
 		return region + membership.RegionSeparator, s.regions.search()[region].Receivers
 	}
-	// v0.12.0 takes no appends, so it gets transcripts only from a node that stops.
-	ids = s.members.search().where(func(a answer) bool { return len(a.Receivers) > 0 && (a.Current || s.leaving()) })
+	ids = s.members.search().where(func(a answer) bool { return len(a.Receivers) > 0 })
 	if !s.leaving() {
 		ids = append(ids, s.NodeID)
 	}

@@ -44,7 +44,7 @@ type answer struct {
 	Incomplete bool
 	// Dead means that all of those members are known to be dead.
 	Dead bool
-	// Current is false for v0.12.0, which has none of the fields below.
+	// Current is always true. Without it, v0.13.0 refuses to send appends to the node.
 	Current bool
 	Intents []intent
 	// Entries are those of a member's directory, or the fates in a region's. Listed are the places whose whole list a
@@ -194,7 +194,7 @@ func (s *Service) absentAreDead(members, regions answers) bool {
 func (s *Service) searchMembers(keys ...transcript.Key) answers {
 	all := maps.Clone(s.members.search(keys...))
 	if s.shared() {
-		maps.DeleteFunc(all, func(_ string, a answer) bool { return !a.Current })
+		maps.DeleteFunc(all, func(_ string, a answer) bool { return !a.silentSince.IsZero() })
 		return all
 	}
 	for id, leftAt := range s.Members.Departures() {

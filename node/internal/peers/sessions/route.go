@@ -2,7 +2,6 @@ package sessions
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -30,11 +29,8 @@ const (
 	movePoll = 100 * time.Millisecond
 )
 
-var (
-	errOlder = errors.New("the session's transcript is on a node that runs v0.12.0, which cannot serve this request")
-	// errJustFailed makes a site's handshake wait until a member is back, or can be taken for dead.
-	errJustFailed = fmt.Errorf("a member %w", transcriptmove.ErrAbsent)
-)
+// errJustFailed makes a site's handshake wait until a member is back, or can be taken for dead.
+var errJustFailed = fmt.Errorf("a member %w", transcriptmove.ErrAbsent)
 
 // handshake is what decides a socket's route.
 type handshake struct {
@@ -48,8 +44,8 @@ type handshake struct {
 	named bool
 	// listed means that the directory has the session, if it exists, and starts that it is to be started otherwise.
 	listed, starts bool
-	// isChange means that no socket has asked, and needsCurrent that a node of v0.12.0 cannot serve the request.
-	isChange, needsCurrent bool
+	// isChange means that no socket has asked.
+	isChange bool
 }
 
 // route is a member or a region.
@@ -99,8 +95,6 @@ func handshakeOf(r *http.Request, session string) handshake {
 	h.named = h.atSite && sitesession.IsNamed(params)
 	h.listed = h.named && site.HasLogin || !strings.HasPrefix(session, " ")
 	h.starts = h.listed && h.epoch == 0
-	h.needsCurrent = h.atSite && site.ID != "" ||
-		slices.ContainsFunc([]string{protocol.ParamFrom, protocol.ParamUntil, protocol.ParamBackend}, params.Has)
 	return h
 }
 
@@ -139,8 +133,6 @@ func (s *Service) findRoute(h handshake) (route, error) {
 		c = found.choose(h.epoch)
 	}
 	switch {
-	case c.opens() && h.needsCurrent && !c.Current:
-		return route{}, errOlder
 	case c.opens():
 		c.leaving = s.Moves && members[c.member].Leaving && !c.InUse && !h.isChange
 		return c.route, nil
@@ -166,7 +158,7 @@ func (s *Service) routeUnfound(h handshake, members, regions answers) (route, er
 		fate, hider = fateOf(transcript.KeyOf(h.session), members, regions, !h.inRegion)
 	}
 	home := s.homeAmong(members.where(func(a answer) bool {
-		return a.Records && (a.Current || !h.needsCurrent) || fate == unsure && s.mayBeHome(a) && !a.Records
+		return a.Records || (fate == unsure && s.mayBeHome(a))
 	}), h.session)
 	absent := slices.Concat(members.where(answer.mayHideTranscripts), regions.where(answer.mayHideTranscripts))
 	switch drainedTo := s.Regions.DrainedTo(); {
@@ -192,5 +184,5 @@ func (s *Service) mayBeHome(a answer) bool {
 	if a.departed {
 		return time.Since(a.silentSince) < s.RestartTime
 	}
-	return a.Records || a.mayHideTranscripts()
+	return a.mayHideTranscripts()
 }
