@@ -29,13 +29,17 @@ type Change struct {
 	Split bool `cbor:"8,keyasint,omitempty"`
 	// Retires takes the transcript from its host, which then uses one of its own. Applied.Host gets RetiredPrefix.
 	Retires bool `cbor:"9,keyasint,omitempty"`
+	// OtherHost is listed as having a transcript of its own, unless it is the session's host.
+	OtherHost string `cbor:"12,keyasint,omitempty"`
 }
 
 // RetiredPrefix is in no host's name.
 const RetiredPrefix = " "
 
 // Writes reports whether the change does more than look.
-func (c *Change) Writes() bool { return c.MessageID != "" || c.Host != "" || c.Starts }
+func (c *Change) Writes() bool {
+	return c.MessageID != "" || c.Host != "" || c.OtherHost != "" || c.Starts
+}
 
 // Applied is the result of a Change.
 type Applied struct {
@@ -47,6 +51,8 @@ type Applied struct {
 	Duplicate bool            `cbor:"4,keyasint,omitempty"`
 	// Overload is the limit because of which nothing was done.
 	Overload *OverloadError `cbor:"5,keyasint,omitempty"`
+	// OtherHosts are those that Change.OtherHost has listed. Only a change that just looks returns them.
+	OtherHosts []string `cbor:"12,keyasint,omitempty"`
 }
 
 // Error implements error.
@@ -97,18 +103,23 @@ func (s *Server) ApplyHere(ctx context.Context, c Change) (done Applied, _ error
 func (s *Server) prepare(ctx context.Context, c Change) (Applied, error) {
 	if !c.Writes() {
 		page, err := s.cfg.Store.Read(ctx, c.Session, protocol.Cursor{}, 1)
-		return Applied{Epoch: page.Epoch, Host: session.HostOf(page.Connections)}, err
+		host, others := session.HostsOf(page.Connections)
+		return Applied{Epoch: page.Epoch, Host: host, OtherHosts: others}, err
 	}
 	for {
 		state, err := s.cfg.Store.Open(ctx, c.Session)
-		done := Applied{Epoch: state.Epoch, Host: session.HostOf(state.Connections)}
+		host, others := session.HostsOf(state.Connections)
+		done := Applied{Epoch: state.Epoch, Host: host}
 		b := transcript.Batch{Swap: &transcript.Swap{Old: state.Connections, New: state.Connections}}
 		if done.Host == "" && c.Host != "" {
 			done.Host = c.Host
-			b.Swap.New = session.WithHost(state.Connections, c.Host)
+			b.Swap.New = session.WithHosts(state.Connections, c.Host, others)
+		}
+		if c.OtherHost != "" && c.OtherHost != done.Host && lacksHost(others, c.OtherHost) {
+			b.Swap.New = session.WithHosts(state.Connections, done.Host, append(others, c.OtherHost))
 		}
 		if c.Retires && done.Host == c.Host {
-			b.Swap.New = session.WithHost(state.Connections, RetiredPrefix+c.Host)
+			b.Swap.New = session.WithHosts(state.Connections, RetiredPrefix+c.Host, others)
 		}
 		if c.Lost && state.Newest == 0 {
 			why := protocol.Envelope{Reason: protocol.ReasonTranscriptLost}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/aquifer-fleet/aquifer/internal/display"
+	"github.com/aquifer-fleet/aquifer/internal/network/origin"
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -67,9 +68,9 @@ func (s *Server) parse(r *http.Request) (request, *rejection) {
 	if !hasBackend && !q.inbox {
 		return q, invalid(errors.New(protocol.HeaderUpstreamURL + " is required"))
 	}
-	if origin := r.Header.Get("Origin"); named == "" && !s.allowsOrigin(origin, r.Host) {
+	if page := r.Header.Get("Origin"); named == "" && !s.allowsOrigin(page, r.Host) {
 		const rule = "the origin %.128q may not use the default backend or an inbox"
-		return q, reject(http.StatusForbidden, fmt.Sprintf(rule, origin))
+		return q, reject(http.StatusForbidden, fmt.Sprintf(rule, page))
 	}
 	if !hasBackend {
 		q.upstream = new(url.URL)
@@ -179,11 +180,11 @@ func ParseUpstream(raw string) (*url.URL, error) {
 }
 
 // allowsOrigin keeps other sites' pages from reaching the default backend with a visitor's cookies. Only browsers send Origin.
-func (s *Server) allowsOrigin(origin, host string) bool {
-	if u, err := url.Parse(origin); origin == "" || err == nil && u.Host != "" && strings.EqualFold(u.Host, host) {
+func (s *Server) allowsOrigin(page, host string) bool {
+	if u, err := url.Parse(page); page == "" || err == nil && u.Host != "" && origin.Equal(u.Host, host) {
 		return true
 	}
-	return slices.ContainsFunc(s.cfg.AllowedOrigins, func(allowed string) bool { return allowed == "*" || strings.EqualFold(allowed, origin) })
+	return slices.ContainsFunc(s.cfg.AllowedOrigins, func(a string) bool { return a == "*" || strings.EqualFold(a, page) })
 }
 
 // forwardedHeader returns the client's header without hop-by-hop fields and those of the WebSocket and Aqueduct protocols.

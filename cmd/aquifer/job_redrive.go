@@ -20,6 +20,7 @@ type redriveCommand struct {
 	WebhookHeader []string    `sep:"none" help:"Header to set in their webhooks. May be repeated." placeholder:"'NAME: VALUE'"`
 	Again         bool        `help:"With an id: run the job even if it was redriven before. With --webhook: allow completed jobs."`
 	WebhookOnly   bool        `help:"Send the webhooks again, and run no job. A filter needs --webhook."`
+	SessionHost   string      `help:"With an id and --webhook-only: deliver to the session at this host." placeholder:"HOST"`
 	JSON          bool        `name:"json" help:"Print each new job's receipt as a line of JSON."`
 	nodeFlags
 }
@@ -30,6 +31,9 @@ func (c *redriveCommand) Run(p *process, node *client.Client) (err error) {
 	}
 	if selects := c.ID != nil || c.Filter.Hook != ""; c.Again && (!selects || c.WebhookOnly) {
 		return fail(exitUsage, "--again needs a job id or --webhook, and cannot be combined with --webhook-only")
+	}
+	if c.SessionHost != "" {
+		return c.redeliverToHost(p, node)
 	}
 	var changes client.HeaderChanges
 	if changes.Headers, err = parseHeaders(c.Header); err != nil {
@@ -112,6 +116,16 @@ func (c *redriveCommand) redeliver(p *process, node *client.Client, headers map[
 		_, _ = fmt.Fprintf(p.stderr, "%s left out: without stored credentials; see --webhook-header\n", plural(n, "webhook"))
 	}
 	return c.explainFilter(err)
+}
+
+func (c *redriveCommand) redeliverToHost(p *process, node *client.Client) error {
+	if c.ID == nil || !c.WebhookOnly || len(c.Header)+len(c.WebhookHeader) > 0 {
+		return fail(exitUsage, "--session-host needs a job id and --webhook-only, and cannot be combined with headers")
+	}
+	if err := node.RedriveWebhookTo(context.Background(), string(*c.ID), c.SessionHost); err != nil {
+		return c.explain(err)
+	}
+	return printJobID(p.stdout, c.JSON)(string(*c.ID))
 }
 
 func (c *redriveCommand) print(p *process, r client.Receipt) error {

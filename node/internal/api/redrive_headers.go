@@ -19,6 +19,7 @@ type redriveRequest struct {
 	changes job.HeaderChanges
 	raw     []byte                   // for the node that has the job
 	confine func(*job.Request) error // nil without a user token
+	host    string                   // of the session that gets a redelivery
 	again   bool                     // the job may have a rerun already
 }
 
@@ -36,8 +37,14 @@ func (h *handler) readHeaderChanges(w http.ResponseWriter, r *http.Request) (red
 	if err := h.readBody(w, r, body); err != nil {
 		return redriveRequest{}, err
 	}
-	changes, err := job.ParseHeaderChanges(*body)
-	d := redriveRequest{changes: changes, raw: bytes.Clone(*body)}
+	d := redriveRequest{raw: bytes.Clone(*body)}
+	var err error
+	if strings.HasSuffix(r.URL.Path, "/webhook/redrive") { // a filter could select the jobs of several hosts
+		d.host, err = parseSessionHost(d.raw)
+	}
+	if err == nil && d.host == "" {
+		d.changes, err = job.ParseHeaderChanges(*body)
+	}
 	if auth.Confined(r) {
 		d.confine = h.confineJob
 	}
@@ -80,7 +87,7 @@ func checkRouteHeaders(id job.ID, q *job.Request, changes []job.Header) error {
 
 // forPeer returns the request with which the redrive goes to another node or region.
 func (d redriveRequest) forPeer(r *http.Request) *http.Request {
-	if d.changes.Empty() {
+	if d.changes.Empty() && d.host == "" {
 		return r
 	}
 	r = r.Clone(r.Context())

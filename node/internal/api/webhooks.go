@@ -83,6 +83,8 @@ func (d redriveRequest) redeliver(h lookup, w http.ResponseWriter, r *http.Reque
 	}
 	switch err = h.checkWebhookState(r, id); {
 	case err != nil:
+	case d.host != "":
+		err = h.Webhooks.Redeliver(r.Context(), id, d.setSessionHost)
 	case d.changes.Empty():
 		err = h.Webhooks.Redeliver(r.Context(), id, nil)
 	default:

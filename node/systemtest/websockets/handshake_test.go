@@ -103,7 +103,7 @@ func TestWebSocketDefaultBackendIsForAllowedOrigins(t *testing.T) {
 		c.WebSocket.DefaultUpstream, c.WebSocket.AllowedOrigins = "ws://backend.test/", []string{"https://app.test"}
 	}, func(_ *testing.T, _ *nodetest.Fleet, n *nodetest.Node, s fixture.WSStage) {
 		unnamed := fixture.WSHeader(protocol.HeaderUpstreamURL, "")
-		for i, origin := range []string{"", n.URL(), "https://app.test"} {
+		for i, origin := range []string{"", n.URL(), n.URL() + ":80", "https://app.test"} {
 			s.Open(n.URL(), "session_id="+strconv.Itoa(i), unnamed, fixture.WSHeader("Origin", origin))
 		}
 		for _, origin := range []string{"https://other.test", "http://app.test", "null", n.URL() + ":81"} {

@@ -48,6 +48,8 @@ type connections struct {
 	Owner Owner `json:"owner,omitzero"`
 	// Host is the first host that has used a site's session at its session_path.
 	Host string `json:"host,omitempty"`
+	// OtherHosts have used that session too, each in a transcript of its own.
+	OtherHosts []string `json:"other_hosts,omitempty"`
 
 	markers     []transcript.Entry // recorded atomically with the change
 	dropsQueued bool               // the change claims the queued commands, and nobody forwards them

@@ -73,7 +73,7 @@ func (e *env) IsOfOtherHost(stored string) bool {
 	if e.site.Host == "" {
 		return false
 	}
-	host := HostOf(stored)
+	host, _ := HostsOf(stored)
 	return host != "" && host != e.site.Host
 }
 
@@ -87,12 +87,16 @@ func (t *tracker) endIfOtherHost(stored string) bool {
 	return ends
 }
 
-// HostOf returns the host that a transcript's Connections name, or "".
-func HostOf(stored string) string { return decodeConnections(stored).Host }
+// HostsOf returns the host that a transcript's Connections name, or "", and the other hosts that they list.
+func HostsOf(stored string) (host string, others []string) {
+	c := decodeConnections(stored)
+	return c.Host, c.OtherHosts
+}
 
-// WithHost returns a transcript's Connections with that host.
-func WithHost(stored, host string) string {
+// WithHosts returns a transcript's Connections with those hosts.
+func WithHosts(stored, host string, others []string) string {
 	c := decodeConnections(stored)
 	c.Host = host
+	c.OtherHosts = others
 	return c.encode()
 }

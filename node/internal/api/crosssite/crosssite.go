@@ -14,6 +14,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/internal/network/origin"
 	"github.com/aquifer-fleet/aquifer/internal/wire/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
@@ -104,23 +105,26 @@ func crossOrigin(r *http.Request) bool {
 		return false
 	}
 	var origins http.CrossOriginProtection
-	return origins.Check(&http.Request{Method: http.MethodPost, Host: r.Host, Header: r.Header}) != nil
+	rejects := func(host string) bool {
+		return origins.Check(&http.Request{Method: http.MethodPost, Host: host, Header: r.Header}) != nil
+	}
+	return rejects(r.Host) && rejects(origin.TrimDefaultPort(r.Host))
 }
 
 // mayBeRebound reports whether r may come from a page whose own name leads to the node. Such a page cannot use HTTPS, because the
 // node has no certificate for that name.
 func mayBeRebound(use mux.Browser, r *http.Request) bool {
 	h := r.Header
-	origin, site := h.Get("Origin"), h.Get("Sec-Fetch-Site")
+	page, site := h.Get("Origin"), h.Get("Sec-Fetch-Site")
 	switch {
 	case r.TLS != nil:
 		return false
 	case use == mux.WebSocket: // some libraries send an Origin too, but a page cannot set any header of a handshake
-		return strings.EqualFold(origin, "http://"+r.Host) && browserAgent(h) && h.Get(protocol.HeaderUpstreamURL) == ""
-	case strings.HasPrefix(origin, "https://"), site != "" && (h["X-Forwarded-For"] != nil || h["X-Forwarded-Proto"] != nil || h["Forwarded"] != nil):
+		return origin.Equal(page, "http://"+r.Host) && browserAgent(h) && h.Get(protocol.HeaderUpstreamURL) == ""
+	case strings.HasPrefix(page, "https://"), site != "" && (h["X-Forwarded-For"] != nil || h["X-Forwarded-Proto"] != nil || h["Forwarded"] != nil):
 		return false // a gateway has terminated TLS
 	default:
-		return origin != "" || site != "" || browserAgent(h) || browserDefaults(h)
+		return page != "" || site != "" || browserAgent(h) || browserDefaults(h)
 	}
 }
 

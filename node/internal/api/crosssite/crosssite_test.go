@@ -59,6 +59,9 @@ func TestOnlyCrossSiteBrowserRequestsAreRejected(t *testing.T) {
 		"rebinding with a set User-Agent":   {url: public, headers: defaults + "User-Agent: curl", want: "AQUIFER_ALLOWED_HOSTS"},
 		"rebinding that poses as a proxy":   {url: public, headers: browser + peer + "X-Forwarded-For: 192.0.2.1", want: "AQUIFER_ALLOWED_HOSTS"},
 		"rebinding with a WebSocket":        {url: public, headers: browser + "Origin: " + public, use: mux.WebSocket, want: "AQUIFER_ALLOWED_HOSTS"},
+		"rebinding behind a default port":   {url: public + ":80", headers: browser + "Origin: " + public, use: mux.WebSocket, want: "AQUIFER_ALLOWED_HOSTS"},
+		"own origin without default port":   {url: "http://10.0.0.1:80", headers: "Origin: http://10.0.0.1"},
+		"origin of another port":            {url: lan, headers: "Origin: http://10.0.0.1", want: "AQUIFER_ALLOWED_ORIGINS"},
 		"WebSocket library with Origin":     {url: public, headers: "Origin: " + public, use: mux.WebSocket},
 		"WebSocket of another origin":       {url: public, headers: browser + "Origin: http://chat.example", use: mux.WebSocket},
 	} {

@@ -72,8 +72,12 @@ func (rd *Reader) readMessage(w http.ResponseWriter, r *http.Request) (m protoco
 	return m, err
 }
 
-// writeTemporary responds with an error of websocket.Server.Apply.
+// writeTemporary responds with an error of websocket.Server.ApplyAt. All but one are temporary.
 func writeTemporary(w http.ResponseWriter, err error) {
+	if errors.Is(err, websocket.ErrHostRequired) {
+		rejectRequest(w, err)
+		return
+	}
 	o, overloaded := errors.AsType[*websocket.OverloadError](err)
 	if !overloaded {
 		w.Header().Set("Retry-After", "1")

@@ -227,7 +227,11 @@ func (rd *Reader) selectionOf(r *http.Request, params url.Values) (s selection, 
 		if err != nil {
 			return s, err
 		}
-		if s.session, err = rd.Server.Locate(r.Context(), a, false); err != nil {
+		s.session, err = rd.Server.Locate(r.Context(), a, false)
+		switch {
+		case errors.Is(err, websocket.ErrHostRequired):
+			return s, err
+		case err != nil:
 			return s, &statusError{http.StatusServiceUnavailable, err.Error()}
 		}
 	}

@@ -70,7 +70,7 @@ func (w *Webhooks) drop(s job.Snapshot) error {
 }
 
 // Redeliver queues a finished delivery again, or ends the backoff of a pending one. It returns a Conflict fault for one in flight.
-// If edit is not nil, it changes the webhook's headers in a shallow copy of the request.
+// If edit is not nil, it changes the webhook's headers or its session's host in a shallow copy of the request.
 func (w *Webhooks) Redeliver(ctx context.Context, id job.ID, edit func(*job.Request) error) error {
 	ctx = context.WithoutCancel(ctx)
 	err := w.change(ctx, id, func(s job.Snapshot) error {
@@ -110,7 +110,7 @@ func (w *Webhooks) Redeliver(ctx context.Context, id job.ID, edit func(*job.Requ
 
 func (w *Webhooks) rewrite(ctx context.Context, j job.Job, edit func(*job.Request) error) error {
 	if w.Rewriter == nil {
-		return fault.New(fault.Invalid, "webhook_headers must be absent, because this node's store cannot replace them")
+		return fault.New(fault.Invalid, "webhook_headers and host must be absent, because this node's store cannot replace them")
 	}
 	if err := edit(&j.Request); err != nil {
 		return err

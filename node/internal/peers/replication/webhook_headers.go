@@ -9,9 +9,11 @@ import (
 // opRefresh stands for the result of refreshOp, and never reaches Valkey.
 const opRefresh = "refresh"
 
-// refreshOp returns opPut for an undelivered webhook with headers, which a redelivery may have replaced.
+// refreshOp returns opPut for an undelivered webhook whose headers or session's host a redelivery may have replaced.
 func refreshOp(s job.Snapshot) string {
-	if len(s.Job.Request.WebhookHeaders) > 0 && (s.Webhook.State == job.WebhookPending || s.Webhook.State.Owable()) {
+	r := &s.Job.Request
+	replaceable := len(r.WebhookHeaders) > 0 || r.ToSession() && r.Session().Host != ""
+	if replaceable && (s.Webhook.State == job.WebhookPending || s.Webhook.State.Owable()) {
 		return opPut
 	}
 	return opSet

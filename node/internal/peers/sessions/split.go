@@ -107,6 +107,8 @@ func (s *Service) mendWith(ctx context.Context, own transcript.Summary, at proto
 	if copied.Seq < own.Newest {
 		return copied
 	}
+	// If this fails, the host's next use of the session repeats it.
+	_, _ = s.applyAt(ctx, other.route, websocket.Change{Session: own.Session, OtherHost: host})
 	if done, err := s.ApplyHere(ctx, websocket.Change{Session: own.Session, Host: host, Retires: true}); err != nil || done.Overload != nil {
 		return at
 	}

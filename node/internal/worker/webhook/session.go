@@ -2,18 +2,23 @@ package webhook
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/websocket"
 )
 
 // maxSessionWait is the longest time between two attempts of a delivery to a session.
 const maxSessionWait = 30 * time.Second
 
+// hostRequired is the last error of a delivery that has got websocket.ErrHostRequired.
+const hostRequired job.ErrorClass = "host_required"
+
 // Sessions adds the outcomes of jobs to WebSocket sessions.
 type Sessions struct {
-	// Append records a job's event, unless the session has it. Each error is temporary.
+	// Append records a job's event, unless the session has it. Its errors are those of websocket.Server.ApplyAt.
 	Append func(ctx context.Context, s job.Snapshot, payload []byte) error
 	// MaxBytes is the size of the largest payload.
 	MaxBytes int
@@ -63,7 +68,17 @@ func sessionPayload(s job.Snapshot, whole []byte, maxBytes int) ([]byte, error) 
 func (d *Deliverer) toSession(ctx context.Context, s job.Snapshot, payload []byte) job.Webhook {
 	next := job.Webhook{State: job.WebhookPending, Attempts: s.Webhook.Attempts + 1, Uncharged: s.Webhook.Uncharged}
 	now := time.Now()
-	if d.Sessions.Append != nil && d.Sessions.Append(ctx, s, payload) == nil {
+	err := errors.ErrUnsupported
+	if d.Sessions.Append != nil {
+		err = d.Sessions.Append(ctx, s, payload)
+	}
+	switch {
+	case errors.Is(err, websocket.ErrHostRequired):
+		next.State = job.WebhookFailed
+		next.LastStatus = http.StatusBadRequest
+		next.LastError = hostRequired
+		return next
+	case err == nil:
 		next.State = job.WebhookDelivered
 		next.LastStatus = http.StatusCreated
 		next.DeliveredAt = now.UnixMilli()

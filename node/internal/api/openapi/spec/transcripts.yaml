@@ -139,7 +139,7 @@ components:
   parameters:
     SessionUser: {name: user_id, in: query, description: The user whose session it is. A user token implies its own., schema: {type: string}}
     SessionRoute: {name: route, in: query, description: The route of a session at a site's `session_path`. It needs a user., schema: {type: string}}
-    SessionHost: {name: host, in: query, description: "The site's host, if its route serves several.", schema: {type: string}}
+    SessionHost: {name: host, in: query, description: "The site's host. Required if the user has a session of that name at several.", schema: {type: string}}
     SessionScope:
       name: scope
       in: query

@@ -8,7 +8,17 @@ paths:
       description: A pending webhook skips its backoff, and one in flight gets 409.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
-      requestBody: {$ref: "#/components/requestBodies/WebhookHeaderChanges"}
+      requestBody:
+        description: Either headers to set in the webhook, or the host of the session that gets the delivery.
+        content:
+          application/json:
+            schema:
+              type: [object, "null"]
+              additionalProperties: false
+              properties:
+                webhook_headers: {$ref: "#/components/schemas/SubmittedHeaders"}
+                host: {type: string, description: Replaces `host` in a `webhook_url` that names a session at a route.}
+            example: {webhook_headers: {Authorization: Bearer 7c1e}}
       responses:
         "202":
           description: The webhook is pending again.
@@ -117,7 +127,7 @@ components:
         state: {$ref: "#/components/schemas/WebhookState"}
         attempts: {type: integer}
         last_status: {type: integer, description: "The receiver's latest HTTP status, or 0."}
-        last_error: {type: string, description: The error class of the latest attempt.}
+        last_error: {type: string, description: "The error class of the latest attempt, or `host_required` for a session."}
         last_location: {type: string, description: "The `Location` of a redirect, without credentials and query."}
         delivered_at: {type: integer, format: int64}
     Redelivery:

@@ -9,7 +9,9 @@ const dropText = "A dropped webhook becomes failed, and can be redelivered until
 
 const headerField = () => field("New header", { name: "header", placeholder: "Authorization: Bearer …", pattern: "[^:]+:.*", title: "NAME: VALUE", autocomplete: "off" });
 
-function headerChanges(header) {
+const hostField = () => field("Host of the session", { name: "host", placeholder: "app.example.com", required: true, autocomplete: "off" });
+
+function headerChanges(header = "") {
   const colon = header.indexOf(":");
   return header ? { webhook_headers: { [header.slice(0, colon).trim()]: header.slice(colon + 1).trim() } } : undefined;
 }
@@ -17,11 +19,11 @@ function headerChanges(header) {
 const isUndelivered = (state) => ["pending", "failed", "rejected"].includes(state);
 
 export function webhookButtons(job) {
-  const { job_id: id, webhook: { state } } = job;
+  const { job_id: id, webhook: { state, last_error: error } } = job;
   return [
     isUndelivered(state) && jobButton(job, {
-      title: "Send this webhook now?", text: redeliverText, submit: "Redeliver webhook", fields: headerField,
-      action: ({ header }) => post(`jobs/${id}/webhook/redrive`, headerChanges(header)).then(() => "Queued the webhook."),
+      title: "Send this webhook now?", text: redeliverText, submit: "Redeliver webhook", fields: error === "host_required" ? hostField : headerField,
+      action: ({ header, host }) => post(`jobs/${id}/webhook/redrive`, host ? { host } : headerChanges(header)).then(() => "Queued the webhook."),
     }),
     state === "pending" && jobButton(job, {
       title: "Drop this webhook?", text: dropText, submit: "Drop webhook", danger: true,
