@@ -3,6 +3,7 @@ package fleets
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -60,6 +61,21 @@ func TestCheckerFindsBrokenPromises(t *testing.T) {
 		if (broken == nil) != (c.want == "") || slices.ContainsFunc(broken, func(f finding) bool { return f.Kind != c.want }) {
 			t.Errorf("%s: got %v, want %q", c.name, broken, c.want)
 		}
+	}
+}
+
+func TestCheckerExcusesOnlyTheAppendsThatWereInALostStore(t *testing.T) {
+	inbox := newKey("ord", string(inboxes), 1)
+	p := must(newPlan(spec{Fleet: "valkey 1,1 auto", Faults: "valkey-empty iad 5 1"}))
+	p.faults[0].end = 6
+	history := []event{
+		{kind: appendMessage, key: inbox, at: 1, end: 1, status: 201, id: "append:w0-0"},
+		{kind: appendMessage, key: inbox, at: 2, end: 2, status: 201, id: "append:w1-0"},
+		{kind: inLostStore, key: inbox, at: 6, end: 6, id: "append:w0-0"},
+	}
+	broken := check(p, history, 25).broken()
+	if len(broken) != 1 || broken[0].Kind != "append-lost" || !strings.Contains(broken[0].Evidence, "w1-0") {
+		t.Errorf("got %v, want only the loss of w1-0", broken)
 	}
 }
 

@@ -95,6 +95,9 @@ func (w *world) depart(f *fault) {
 			stops.Go(func() { w.stop(m) })
 		}
 		stops.Wait()
+		if w.hasValkey() && !w.failover {
+			w.recordLost(w.valkey.messages(f.place))
+		}
 	}
 }
 

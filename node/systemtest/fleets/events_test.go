@@ -47,7 +47,8 @@ const (
 	stopped      eventKind = "stopped"
 	drainRequest eventKind = "drain"
 	drained      eventKind = "drained"
-	notReady     eventKind = "not-ready" // after the load
+	notReady     eventKind = "not-ready"     // after the load
+	inLostStore  eventKind = "in-lost-store" // an inbox's message that was in a Valkey when the fleet lost that
 )
 
 var submissions = []eventKind{submit, resubmit, ordered}

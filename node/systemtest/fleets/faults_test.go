@@ -75,7 +75,7 @@ func (w *world) inject(f *fault) {
 		w.writeConfig(m.region(), 101+int(f.at))
 		w.roundTrip(m, request{method: "POST", path: "/fleet/reload", timeout: 30})
 	case valkeyEmpty:
-		w.valkey.restart(w.fleet.Net, f.place, min(f.lasts, 8))
+		w.recordLost(w.valkey.restart(w.fleet.Net, f.place, min(f.lasts, 8)))
 	default:
 		w.setActive(f, true)
 		sleep(f.lasts)

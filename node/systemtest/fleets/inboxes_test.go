@@ -12,6 +12,8 @@ import (
 
 	"github.com/coder/websocket"
 	"github.com/coder/websocket/wsjson"
+
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
 const (
@@ -114,13 +116,31 @@ func (t task) readInbox(m *member, kind eventKind, cursor string, stay float64) 
 func (w *world) auditInboxes() {
 	var readers sync.WaitGroup
 	defer readers.Wait()
-	seen := make(map[key]bool)
-	for _, e := range ofKind(w.events(), appendMessage, inboxJob) {
-		if t := w.newTask(e.key); !seen[e.key] {
-			seen[e.key] = true
-			readers.Go(func() { t.readInbox(pick(t.rand, w.running("")...), replayed, firstCursor, clientTimeout) })
+	for k := range w.inboxKeys() {
+		t := w.newTask(k)
+		readers.Go(func() { t.readInbox(pick(t.rand, w.running("")...), replayed, firstCursor, clientTimeout) })
+	}
+}
+
+// recordLost records the inboxes' messages among those of valkey.messages. Only these may be missing afterwards.
+func (w *world) recordLost(messages string) {
+	for k := range w.inboxKeys() {
+		stream := transcript.KeyOf(w.newTask(k).inboxName()).String() + " "
+		for line := range strings.Lines(messages) {
+			if _, id, found := strings.Cut(line, stream); found {
+				w.record(event{kind: inLostStore, key: k, at: w.now(), id: strings.TrimSpace(id)})
+			}
 		}
 	}
+}
+
+// inboxKeys returns the set of inboxes that have been used so far.
+func (w *world) inboxKeys() map[key]bool {
+	used := make(map[key]bool)
+	for _, e := range ofKind(w.events(), appendMessage, inboxJob) {
+		used[e.key] = true
+	}
+	return used
 }
 
 // checkInbox checks that the history has each acknowledged message once and in its writer's order, and the job's result
@@ -149,6 +169,9 @@ func (c *checker) checkInbox(events []event) {
 	}
 	during := c.faultsAt("", events[0].at, c.healed)
 	emptied, last := c.lostStores(during) > 0, make(map[string]int)
+	wasInLostStore := func(id string) bool {
+		return slices.ContainsFunc(ofKind(events, inLostStore), func(e event) bool { return e.id == id })
+	}
 	// Both sides of a partition may start the session. Each then gets the other's messages after its own.
 	appends := ofKind(events, appendMessage)
 	split := len(appends) > 0 && c.faultsAt("", appends[0].at, appends[len(appends)-1].at).include(partitions...)
@@ -156,7 +179,7 @@ func (c *checker) checkInbox(events []event) {
 		writer, _, _ := strings.Cut(e.id, "-")
 		switch at := slices.Index(history, e.id); {
 		case at < 0:
-			c.add(aboutSessions, "append-lost", emptied, e)
+			c.add(aboutSessions, "append-lost", wasInLostStore(e.id), e)
 		case at < last[writer]:
 			c.add(aboutSessions, "append-reordered", emptied || split, e, history)
 		default:
@@ -164,6 +187,9 @@ func (c *checker) checkInbox(events []event) {
 		}
 	}
 	if accepted := filter(ofKind(events, inboxJob), event.ok); accepted != nil && results == 0 {
-		c.add(aboutSessions, "result-lost", emptied, accepted[0], history)
+		isResult := func(e event) bool { return strings.HasPrefix(e.id, "job:") }
+		lostJob := emptied && during.include(wipe) // its disk and its copy
+		excused := lostJob || slices.ContainsFunc(ofKind(events, inLostStore), isResult)
+		c.add(aboutSessions, "result-lost", excused, accepted[0], history)
 	}
 }

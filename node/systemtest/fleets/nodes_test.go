@@ -140,7 +140,10 @@ func (w *world) stop(m *member) (empty bool) {
 	m.Leave()
 	w.record(event{kind: stopped, node: m.Name, at: at, text: fmt.Sprint(m.Fallen())})
 	w.traceLog(m)
-	return slices.ContainsFunc(m.Log(), func(line string) bool { return strings.Contains(line, "left_on_disk=0") })
+	keptTranscripts := slices.ContainsFunc(m.Log(), func(line string) bool {
+		return strings.Contains(line, "transcripts handed over") && !strings.Contains(line, "left=0")
+	})
+	return !keptTranscripts && slices.ContainsFunc(m.Log(), func(line string) bool { return strings.Contains(line, "left_on_disk=0") })
 }
 
 func (w *world) traceLog(m *member) {

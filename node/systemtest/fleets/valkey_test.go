@@ -62,18 +62,36 @@ func (v *valkey) listen(network *nodetest.Network, region string) {
 	}()
 }
 
-// restart closes a region's connections, and accepts new ones after a while, without the data.
-func (v *valkey) restart(network *nodetest.Network, region string, down float64) {
+// restart closes a region's connections, and accepts new ones after a while, without the data. It returns the
+// messages that it has lost.
+func (v *valkey) restart(network *nodetest.Network, region string, down float64) (lost string) {
 	for c, at := range v.open.Range {
 		if at == region {
 			c.(io.Closer).Close()
 		}
 	}
 	sleep(down)
+	lost = v.messages(region)
 	server := must(net.Dial("unix", v.socket))
 	defer server.Close()
 	v.exchange(server, fmt.Appendf(nil, "SELECT %d\r\nFLUSHDB\r\nSCRIPT FLUSH\r\n", slices.Index(regionNames, region)))
 	v.listen(network, region)
+	return lost
+}
+
+// messages returns a line with the stream's name and the message's ID for each entry of a region's transcripts.
+func (v *valkey) messages(region string) string {
+	const script = `local lines = {''}
+		for _, name in ipairs(redis.call('SCAN', 0, 'COUNT', 10000000, 'TYPE', 'stream')[2]) do
+			for _, entry in ipairs(redis.call('XRANGE', name, '-', '+')) do
+				if entry[2][5] == 'message_id' then lines[#lines + 1] = name .. ' ' .. entry[2][6] end
+			end
+		end
+		return table.concat(lines, string.char(10))`
+	server := must(net.Dial("unix", v.socket))
+	defer server.Close()
+	commands := fmt.Appendf(nil, "SELECT %d\r\nEVAL %q 0\r\n", slices.Index(regionNames, region), script)
+	return string(v.exchange(server, commands))
 }
 
 func (v *valkey) relay(c net.Conn) {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
 
@@ -23,6 +25,17 @@ func (m mover) Accept(ctx context.Context, parts []transcriptmove.Part, room boo
 	})
 }
 
+// Drop implements transcriptmove.Store.
+func (m mover) Drop(ctx context.Context, key transcript.Key, copied protocol.Cursor) (bool, error) {
+	return callKey(ctx, m.store, sessionKey(key), func(t *txn, s sessionKey) (bool, error) {
+		h, err := t.headOf(key)
+		if err != nil || !h.isWritable(t.now) || m.store.inUse(key) || copied != h.bounds().At(h.Newest) {
+			return false, err
+		}
+		return true, t.leave(s, h)
+	})
+}
+
 // accept stores one part. All parts of one version come from the same records, so a repeated one does no harm.
 func (t *txn) accept(part transcriptmove.Part, room, inUse bool) (stored bool, _ error) {
 	old, err := t.headOf(part.Key)
@@ -32,9 +45,9 @@ func (t *txn) accept(part transcriptmove.Part, room, inUse bool) (stored bool, _
 	switch {
 	case err != nil:
 		return false, err
-	case conflicts && !part.Final:
+	case conflicts: // either transcript may have appended events that the other lacks
 		return false, nil
-	case conflicts && t.versionOf(old).Compare(part.Version) > 0, sameEpoch && old.Move.Count >= part.Moves && !continues:
+	case sameEpoch && old.Move.Count >= part.Moves && !continues:
 		return true, nil
 	case !room, !part.First && !continues, inUse && old.isWritable(t.now):
 		return false, nil

@@ -101,9 +101,14 @@ func (t *txn) endOffer(s sessionKey, h head, stored bool) error {
 	case h.Move.OfferedTo == "":
 		return nil
 	case stored:
-		trace := head{Epoch: h.Epoch, Move: move{Count: h.Move.Count, ClosedUntil: milliseconds(t.now.Add(closedTime)), LeftUntil: t.expires()}}
-		return errors.Join(t.remove(s), t.set(s.prefix(kindHead), &trace))
+		return t.leave(s, h)
 	}
 	h.Move = move{Count: h.Move.Count + 2} // above the offer, in case a delayed request still delivers that
 	return t.set(s.prefix(kindHead), &h)
+}
+
+// leave replaces a transcript with the trace of one that has left.
+func (t *txn) leave(s sessionKey, h head) error {
+	left := move{Count: h.Move.Count, ClosedUntil: milliseconds(t.now.Add(closedTime)), LeftUntil: t.expires()}
+	return errors.Join(t.remove(s), t.set(s.prefix(kindHead), &head{Epoch: h.Epoch, Move: left}))
 }

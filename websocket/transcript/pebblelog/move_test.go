@@ -118,18 +118,45 @@ func TestLateMarkerDoesNotMakeAnAbandonedTranscriptWin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		from, _ := start(t, Config{FS: vfs.NewMem(), Retention: lasting})
 		to, _ := start(t, Config{FS: vfs.NewMem(), Retention: lasting})
-		var want transcript.Receipt
 		for _, s := range []*Store{from, to, from} {
-			want = mustAdd(t, s, "s", "1")
+			mustAdd(t, s, "s", "1")
 			time.Sleep(time.Second)
 		}
 		marker := transcript.Marker(protocol.Envelope{Reason: protocol.ReasonGraceExpired}, time.Now())
 		if _, err := to.Append(t.Context(), "s", transcript.Batch{Entries: []transcript.Entry{marker}}); err != nil {
 			t.Fatal(err)
 		}
+		abandoned, _ := to.Mover().List(t.Context())
+		if part := offerAll(t, from, "b")[0]; part.Compare(abandoned[0].Version) <= 0 {
+			t.Errorf("%+v is no better than the abandoned %+v", part.Version, abandoned[0].Version)
+		}
+	})
+}
+
+func TestConflictingTranscriptIsRefusedUntilTheOwnIsCopiedAndDropped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, _ := start(t, Config{FS: vfs.NewMem(), Retention: lasting})
+		to, _ := start(t, Config{FS: vfs.NewMem(), Retention: lasting})
+		mustAdd(t, to, "s", "1")
+		own := mustAdd(t, to, "s", "2")
+		time.Sleep(time.Second)
+		want := mustAdd(t, from, "s", "3")
 		part := offerAll(t, from, "b")[0]
 		wantStored(t, to, part, true, false)
-		part.Final = true
+		drop := func(s *Store, copied protocol.Cursor, want bool) {
+			t.Helper()
+			if dropped, err := s.Mover().Drop(t.Context(), part.Key, copied); err != nil || dropped != want {
+				t.Fatalf("Drop at %v returned %v and %v, want %v", copied, dropped, err, want)
+			}
+		}
+		drop(from, want.At(1), false) // it is offered
+		drop(to, own.At(1), false)
+		drop(to, want.At(2), false)
+		unwatch := to.Watch("s", "writer", func() {})
+		drop(to, own.At(2), false)
+		unwatch()
+		drop(to, own.At(2), true)
+		wantClosed(t, to)
 		wantStored(t, to, part, true, true)
 		if got, _ := to.Open(t.Context(), "s"); got.Bounds != want.Bounds {
 			t.Errorf("the receiver has %+v, want %+v", got.Bounds, want.Bounds)

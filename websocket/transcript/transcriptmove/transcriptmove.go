@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -45,9 +46,13 @@ type Store interface {
 	// another node. If the last part is not complete, the rest begins with its continuation.
 	Offer(ctx context.Context, to string, list []Position) (parts []Part, rest []Position, err error)
 	// Accept stores parts, and reports for each whether the store has it or a later version. Without room, it only reports.
+	// It refuses a transcript while it has another of the same session.
 	Accept(ctx context.Context, parts []Part, room bool) (stored []bool, err error)
 	// Settle ends offers. It deletes the transcripts that the receiver has stored, and opens the others again.
 	Settle(ctx context.Context, stored map[transcript.Key]bool) error
+	// Drop deletes a transcript like one that has moved, after its appended events have been copied up to a position. It
+	// reports false and keeps the transcript if that has later entries, is in use or is offered.
+	Drop(ctx context.Context, key transcript.Key, copied protocol.Cursor) (bool, error)
 }
 
 // Version identifies a copy. Within an epoch, only the copy with the most moves counts.
@@ -104,8 +109,6 @@ type Part struct {
 	Records [][2][]byte // each key within the transcript, and its value
 	// Head is set in the last part.
 	Head []byte
-	// Final means that the sender is leaving. If the receiver has another epoch, it then keeps the better one, and otherwise refuses.
-	Final bool
 	// Repeated means that an earlier offer may have arrived.
 	Repeated bool `cbor:"-"`
 }

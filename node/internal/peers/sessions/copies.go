@@ -57,3 +57,15 @@ func (all answers) opening(key transcript.Key, routeTo func(place string) route)
 	}
 	return found
 }
+
+// mayReopen reports whether a copy of a session is closed for a move that may yet be refused.
+func (all answers) mayReopen(key transcript.Key) bool {
+	for _, a := range all {
+		for _, c := range a.Copies {
+			if c.Key == key && c.Moving && !c.Left {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -93,7 +93,7 @@ func (s *Service) empty(ctx context.Context, closed <-chan struct{}) {
 		case final && err == nil && left == 0:
 			s.announceEmptied(ctx)
 			fruitless = finalPasses
-		case p.moved > 0:
+		case p.moved > 0, p.merging:
 			fruitless = 0
 		case final:
 			fruitless++

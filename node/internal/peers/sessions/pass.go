@@ -22,6 +22,7 @@ import (
 type pass struct {
 	moved, left           int
 	inDoubt, hasReceivers bool
+	merging               bool // a merge has made progress, so the next pass may move more
 	listTime              time.Duration
 }
 
@@ -49,10 +50,21 @@ func (s *Service) pass(ctx context.Context) (p pass, _ error) {
 	s.sortByUrgency(all)
 	var sending sync.WaitGroup
 	var moved atomic.Int64
+	var merging atomic.Bool
 	for to, list := range s.assign(&p, all) {
-		sending.Go(func() { moved.Add(int64(s.send(ctx, to, list, max(passTime, 2*p.listTime)))) })
+		sending.Go(func() {
+			sent, refused := s.send(ctx, to, list, max(passTime, 2*p.listTime))
+			moved.Add(int64(sent))
+			if !s.leaving() {
+				return // both transcripts can stay, and their clients keep their cursors
+			}
+			dropped, progress := s.mergeRefused(ctx, to, refused)
+			moved.Add(int64(dropped))
+			merging.CompareAndSwap(false, progress)
+		})
 	}
 	sending.Wait()
+	p.merging = merging.Load()
 	p.moved = int(moved.Load())
 	p.left -= p.moved
 	return p, nil
@@ -107,10 +119,13 @@ func (s *Service) receivers() (prefix string, ids []string) {
 	return "", ids
 }
 
-// send moves transcripts to one receiver for about the given time, or until a request fails. It returns their number.
-func (s *Service) send(ctx context.Context, to string, list []transcriptmove.Position, limit time.Duration) (moved int) {
+// send moves transcripts to one receiver for about the given time, or until a request fails. It returns their number,
+// and those that the receiver has refused.
+func (s *Service) send(
+	ctx context.Context, to string, list []transcriptmove.Position, limit time.Duration,
+) (moved int, refused []transcript.Key) {
 	if _, err := s.post(ctx, to, nil, memberTimeout); err != nil { // an offer to a node that is down would be in doubt
-		return 0
+		return 0, nil
 	}
 	repeated := make(map[transcript.Key]bool)
 	for deadline := time.Now().Add(limit); len(list) > 0; {
@@ -118,25 +133,24 @@ func (s *Service) send(ctx context.Context, to string, list []transcriptmove.Pos
 		if err != nil || len(parts) == 0 {
 			break
 		}
-		for i := range parts {
-			parts[i].Final = s.leaving()
-		}
 		stored, err := s.post(ctx, to, parts, sendTimeout)
 		outcomes := outcomesOf(parts, stored, outbound.Unsent(err), repeated)
 		if err = errors.Join(err, s.Store.Settle(context.WithoutCancel(ctx), outcomes)); err != nil {
 			s.Logger.Warn("transcripts were not handed over and will be retried", "to", to, "error", err)
 			break
 		}
-		for _, stored := range outcomes {
+		for key, stored := range outcomes {
 			if stored {
 				moved++
+			} else {
+				refused = append(refused, key)
 			}
 		}
-		if list = rest; len(list) > 0 && (time.Now().After(deadline) || !slices.Contains(stored, true)) {
+		if list = rest; len(list) > 0 && time.Now().After(deadline) {
 			list = slices.DeleteFunc(list[:1], func(p transcriptmove.Position) bool { return p.From == nil }) // finish only what is begun
 		}
 	}
-	return moved
+	return moved, refused
 }
 
 // outcomesOf returns the offers that a response settles. stored is nil if there was none. repeated collects the transcripts that the
@@ -157,14 +171,7 @@ func outcomesOf(parts []transcriptmove.Part, stored []bool, unsent bool, repeate
 }
 
 func (s *Service) post(ctx context.Context, to string, parts []transcriptmove.Part, timeout time.Duration) (stored []bool, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	var peers Peers = s.Regions
-	place, node, otherRegion := strings.Cut(to, membership.RegionSeparator)
-	if !otherRegion {
-		peers, node = s.Members, to
-	}
-	response, err := exchange.Send(ctx, peers, place, movePath, moveMessage{To: node, Parts: parts})
+	response, err := s.request(ctx, to, moveMessage{Parts: parts}, timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -172,4 +179,17 @@ func (s *Service) post(ctx context.Context, to string, parts []transcriptmove.Pa
 		return nil, fmt.Errorf("the response has %d outcomes for %d parts", len(response.Stored), len(parts))
 	}
 	return response.Stored, nil
+}
+
+// request sends a message to a receiver, which it addresses.
+func (s *Service) request(ctx context.Context, to string, m moveMessage, timeout time.Duration) (moveMessage, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var peers Peers = s.Regions
+	place, node, otherRegion := strings.Cut(to, membership.RegionSeparator)
+	if !otherRegion {
+		peers, node = s.Members, to
+	}
+	m.To = node
+	return exchange.Send(ctx, peers, place, movePath, m)
 }

@@ -83,6 +83,10 @@ type moveMessage struct {
 	To     string
 	Parts  []transcriptmove.Part
 	Stored []bool
+	// Merge asks the receiver to merge its transcripts of these sessions into better ones, and Progress reports whether
+	// it has copied or dropped any. v0.13.0 ignores it.
+	Merge    []transcript.Key `cbor:",omitempty"`
+	Progress bool             `cbor:",omitempty"`
 }
 
 // Routes returns the routes between nodes.
@@ -154,6 +158,8 @@ func (s *Service) answerForNode(ctx context.Context, keys []transcript.Key) (a a
 func (s *Service) find(ctx context.Context, keys []transcript.Key) ([]transcriptmove.Copy, error) {
 	found, err := s.Finder.Find(ctx, keys)
 	for i := range found {
+		_, merging := s.merging.Load(found[i].Key)
+		found[i].Moving = found[i].Moving || merging
 		found[i].Current = true
 	}
 	return found, err
@@ -219,6 +225,10 @@ func (s *Service) serveMove(r *http.Request, m moveMessage) (response moveMessag
 	}
 	if m.To != s.NodeID {
 		return exchange.Send(r.Context(), s.Members, m.To, movePath, m)
+	}
+	if len(m.Merge) > 0 && s.receives() {
+		_, response.Progress = s.merge(r.Context(), m.Merge)
+		return response, nil
 	}
 	s.receiving.RLock()
 	defer s.receiving.RUnlock()

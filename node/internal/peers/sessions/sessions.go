@@ -7,7 +7,8 @@
 //
 // A session that no node has is started by one node at a time (start.go). Each node remembers which sessions the others
 // have (directory.go), so that it can tell a new session from one whose node is dead. If a session has two transcripts
-// all the same, as after a partition, its appended events are copied between them (split.go).
+// all the same, as after a partition, its appended events are copied between them (split.go). A node that leaves
+// merges its transcript with the receiver's (merge.go).
 //
 // In Valkey, a region's members share their transcripts. Those never move, and only the regions with another
 // Valkey are searched (regions.go).
@@ -62,6 +63,8 @@ type Service struct {
 	directory            directory
 	intents              intents
 	reportedSplits       sync.Map // the set of keys that other nodes have reported as split
+	merging              sync.Map // the set of keys whose transcripts this node may be about to drop
+	copied               copyPositions
 	recent               recentRoutes
 	enrolled             atomic.Pointer[map[string]bool] // whether a region has used this store recently, if it ever has
 	stopping             atomic.Bool

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
@@ -17,14 +18,48 @@ import (
 // splitPage is how many entries are read at once.
 const splitPage = 100
 
-// split is a session that has a transcript here, and may have another elsewhere. It holds how far the appended events
-// have been copied to each other transcript.
+// split is a session that has a transcript here, and may have another elsewhere. It holds how far this one
+// has been mended with each other transcript.
 type split map[counterpart]protocol.Cursor
 
 // counterpart is another transcript. One that has moved counts as new, because its new node must learn of the split.
 type counterpart struct {
 	route
 	epoch, moves uint64
+}
+
+// copyPositions holds how far each split session's appended events have been copied, by the other transcript's epoch.
+// A transcript keeps its entries when it moves, so a long one is copied only once.
+type copyPositions struct {
+	mu sync.Mutex // guards at
+	at map[transcript.Key]map[uint64]protocol.Cursor
+}
+
+func (p *copyPositions) get(key transcript.Key, epoch uint64) protocol.Cursor {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.at[key][epoch]
+}
+
+// advance never goes back within an epoch, because a merge may copy beside mend.
+func (p *copyPositions) advance(key transcript.Key, epoch uint64, to protocol.Cursor) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.at == nil {
+		p.at = make(map[transcript.Key]map[uint64]protocol.Cursor)
+	}
+	if p.at[key] == nil {
+		p.at[key] = make(map[uint64]protocol.Cursor)
+	}
+	if old := p.at[key][epoch]; old.Epoch != to.Epoch || old.Seq < to.Seq {
+		p.at[key][epoch] = to
+	}
+}
+
+func (p *copyPositions) forget(key transcript.Key) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.at, key)
 }
 
 // keepDirectory reads the other places' lists, and copies between the transcripts of split sessions, until ctx ends.
@@ -64,34 +99,37 @@ func (s *Service) mend(ctx context.Context, keys []transcript.Key, splits map[tr
 			members.opening(key, func(id string) route { return route{member: id} }),
 			regions.opening(key, func(region string) route { return route{region: region} }))
 		others = slices.DeleteFunc(others, func(c located) bool { return c.member == s.NodeID })
-		if own.Session == "" || len(others) == 0 && !absent {
+		mayReappear := absent || members.mayReopen(key) || regions.mayReopen(key)
+		if own.Session == "" || (len(others) == 0 && !mayReappear) {
 			delete(splits, key)
+			s.copied.forget(key)
 			continue
 		}
 		for _, c := range others {
 			other := counterpart{c.route, c.Epoch, c.Moves}
-			if at := splits[key][other]; at != own.At(own.Newest) {
-				splits[key][other] = s.mendWith(ctx, own, at, c)
+			if splits[key][other] != own.At(own.Newest) {
+				splits[key][other] = s.mendWith(ctx, own, c, false)
 			}
 		}
 	}
 }
 
-// mendWith copies the events that servers and jobs have appended after a position, and returns how far it has come.
-// Their IDs keep them from being recorded twice. A member's earlier transcript gets them only while a client has it open.
+// mendWith copies the events that servers and jobs have appended to another transcript, and returns how far it has
+// come. Their IDs keep them from being recorded twice. A member's earlier transcript gets them only while a client has
+// it open, unless it replaces this one.
 //
 // If the two transcripts are those of different hosts of a site, they are different users'. The host of this one then
 // moves to a transcript of its own.
-func (s *Service) mendWith(ctx context.Context, own transcript.Summary, at protocol.Cursor, other located) protocol.Cursor {
-	superseded := other.region != "" || other.Epoch >= own.Epoch
+func (s *Service) mendWith(ctx context.Context, own transcript.Summary, other located, replaces bool) protocol.Cursor {
+	superseded := replaces || other.region != "" || other.Epoch >= own.Epoch
 	here, errHere := s.ApplyHere(ctx, websocket.Change{Session: own.Session})
 	there, errThere := s.applyAt(ctx, other.route, websocket.Change{Session: own.Session, Split: true})
 	host := strings.TrimPrefix(here.Host, websocket.RetiredPrefix)
 	switch sameUser := host == "" || there.Host == "" || there.Host == host; {
 	case errHere != nil || errThere != nil:
-		return at
+		return protocol.Cursor{}
 	case sameUser && (superseded || other.InUse):
-		return s.copyAppended(ctx, own, at, func(c websocket.Change) (websocket.Applied, error) {
+		return s.copyAppended(ctx, own, other.Epoch, func(c websocket.Change) (websocket.Applied, error) {
 			c.Host = host
 			return s.applyAt(ctx, other.route, c)
 		})
@@ -100,7 +138,7 @@ func (s *Service) mendWith(ctx context.Context, own transcript.Summary, at proto
 	}
 	separate := sitesession.AddressOf(own.Session)
 	separate.Host = host
-	copied := s.copyAppended(ctx, own, at, func(c websocket.Change) (websocket.Applied, error) {
+	copied := s.copyAppended(ctx, own, other.Epoch, func(c websocket.Change) (websocket.Applied, error) {
 		c.Session = separate.ID()
 		return s.Apply(ctx, c)
 	})
@@ -110,18 +148,20 @@ func (s *Service) mendWith(ctx context.Context, own transcript.Summary, at proto
 	// If this fails, the host's next use of the session repeats it.
 	_, _ = s.applyAt(ctx, other.route, websocket.Change{Session: own.Session, OtherHost: host})
 	if done, err := s.ApplyHere(ctx, websocket.Change{Session: own.Session, Host: host, Retires: true}); err != nil || done.Overload != nil {
-		return at
+		return protocol.Cursor{}
 	}
 	return copied
 }
 
-// copyAppended applies the appended events that follow a position, and returns how far it has come.
+// copyAppended applies the appended events that have not been copied for another epoch, and returns how far it has come.
 func (s *Service) copyAppended(
-	ctx context.Context, t transcript.Summary, at protocol.Cursor, apply func(websocket.Change) (websocket.Applied, error),
-) protocol.Cursor {
-	if at.Epoch != t.Epoch {
-		at = t.At(0)
+	ctx context.Context, t transcript.Summary, epoch uint64, apply func(websocket.Change) (websocket.Applied, error),
+) (at protocol.Cursor) {
+	at = s.copied.get(t.Key, epoch)
+	if at.Epoch != t.Epoch || at.Seq < t.Oldest {
+		at = t.At(t.Oldest - 1)
 	}
+	defer func() { s.copied.advance(t.Key, epoch, at) }()
 	for at.Seq < t.Newest {
 		page, err := s.Catalog.ReadKey(ctx, t.Key, at, splitPage)
 		if err != nil || len(page.Entries) == 0 {
