@@ -116,6 +116,24 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 	}
 }
 
+func TestListOfMessagesConfinesAUserToken(t *testing.T) {
+	n := nodeWithAllRoutes(t,
+		"AQUIFER_CLUSTER_ENABLED=false", "AQUIFER_CLUSTER_MEMBERS=", "AQUIFER_CLUSTER_SELF_ADDR=", "AQUIFER_PEER_SECRET=")
+	for name, want := range map[string]string{
+		`"session_id": "s"`:                   `"http_status":201`,
+		`"session_id": "user:bob:s"`:          `"http_status":201`, // a session of Ada's with that name
+		`"session_id": "s", "user_id": "bob"`: `"http_status":403`,
+	} {
+		body := `{"messages": [{` + name + `, "message_id": "1", "payload": 1}]}`
+		if _, got := callWith(t, n, adaToken, "POST /websocket/messages", body); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", name, got, want)
+		}
+	}
+	if _, got := callWith(t, n, adaToken, "GET /websocket/sessions", ""); strings.Count(got, `"user_id":"ada"`) != 2 {
+		t.Errorf("Ada does not have both sessions: %s", got)
+	}
+}
+
 func TestUserTokenSetsTheUser(t *testing.T) {
 	n := nodeWithAllRoutes(t)
 	bobs, adas := submitDelayed(t, n, "bob"), submitDelayed(t, n, "ada")

@@ -27,7 +27,7 @@ func (w *socketWiring) addTranscriptRoutes(s transcript.Store, onDisk bool, serv
 	reader := &transcripts.Reader{
 		Catalog: s, Server: server, MaxMessageBytes: maxBytes, CheckSession: w.checkSession, PendingJobs: w.pendingJobs,
 		Fleet: &w.peers.fanout, OtherRegions: exchange.Regions{Router: w.peers.regions}, Region: w.cfg.Regions.Self,
-		Logger: w.deps.Logger,
+		Memory: w.storage.gate, Logger: w.deps.Logger,
 	}
 	if w.peers.cluster != nil && onDisk {
 		reader.Peers, reader.SelfID = w.peers.cluster, w.cfg.Cluster.SelfID

@@ -136,6 +136,7 @@ var (
 	_ func(*client.Client, context.Context, string) error = (*client.Client).Delete
 
 	_ = []any{(*client.Client).Peek, (*client.Client).RedriveAgain, (*client.Client).Append}
+	_ = []any{(*client.Client).AppendBatch, client.SessionMessage{}}
 	_ = client.SessionName{ID: "", UserID: "", Route: "", Host: ""}.WebhookURL
 	_ = []any{node.Config{}.Auth.TrustedNetworks, node.Config{}.Egress, node.Config{}.EgressAllow, node.StoreOptions{}.History}
 	_ = node.Config{

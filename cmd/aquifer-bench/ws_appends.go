@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -22,6 +23,7 @@ type appendsCmd struct {
 	Stores   []string      `help:"What to measure, the baseline first." enum:"centrifugo,pebble,valkey" default:"centrifugo,valkey,pebble"`
 	Sync     bool          `help:"Let Valkey sync each write to disk, as Pebble does."`
 	C        int           `name:"c" help:"Sessions, each with a client and one append in flight." default:"64"`
+	List     int           `help:"Sessions that share a server, which sends their messages as one list; 0 sends single appends."`
 	Duration time.Duration `help:"How long each is loaded in a round." default:"5s"`
 	Rounds   int           `help:"Rounds; in each one every store is loaded once." default:"5"`
 }
@@ -30,6 +32,9 @@ type appendsCmd struct {
 func (c *appendsCmd) Validate() error {
 	if c.C < 1 || c.Rounds < 1 || c.Duration <= 0 {
 		return errors.New("--c, --rounds and --duration must be positive")
+	}
+	if c.List < 0 || c.List > c.C {
+		return fmt.Errorf("--list must be between 0 and --c, which is %d, got %d", c.C, c.List)
 	}
 	return nil
 }
@@ -71,31 +76,29 @@ func (c *appendsCmd) load(ctx context.Context, addr string, isPeer bool, arrival
 	defer cancel()
 	inboxes := make([]*inbox, c.C)
 	for i := range inboxes {
-		inboxes[i] = &inbox{name: "bench-" + strconv.Itoa(i), isPeer: isPeer, server: conn{addr: addr}}
+		inboxes[i] = &inbox{name: "bench-" + strconv.Itoa(i), isPeer: isPeer}
 	}
-	defer func() {
-		for _, b := range inboxes {
-			b.close()
-		}
-	}()
 	for _, b := range inboxes {
-		if err := b.open(ctx); err != nil {
+		if err := b.open(ctx, addr); err != nil {
 			return 0, err
 		}
 	}
 	var mu sync.Mutex // guards arrivals
 	group, ctx := errgroup.WithContext(ctx)
 	start, before := time.Now(), arrivals.TotalCount()
-	for _, b := range inboxes {
+	for own := range slices.Chunk(inboxes, max(c.List, 1)) {
 		group.Go(func() error {
+			server := appender{conn: conn{addr: addr}, inboxes: own, isPeer: isPeer, asList: c.List > 0}
+			defer server.close()
 			for n := 1; time.Since(start) < c.Duration; n++ {
-				took, err := b.append(ctx, n)
+				err := server.append(ctx, n, func(took time.Duration) {
+					mu.Lock()
+					defer mu.Unlock()
+					record(arrivals, int64(took))
+				})
 				if err != nil {
-					return fmt.Errorf("%s: %w", b.name, err)
+					return err
 				}
-				mu.Lock()
-				record(arrivals, int64(took))
-				mu.Unlock()
 			}
 			return nil
 		})
@@ -104,20 +107,19 @@ func (c *appendsCmd) load(ctx context.Context, addr string, isPeer bool, arrival
 	return float64(arrivals.TotalCount()-before) / time.Since(start).Seconds(), err
 }
 
-// inbox is one session's server and its client.
+// inbox is one session's client.
 type inbox struct {
 	name   string
 	isPeer bool
-	server conn
 	client *websocket.Conn
 }
 
 // open returns once the client is subscribed.
-func (b *inbox) open(ctx context.Context) (err error) {
+func (b *inbox) open(ctx context.Context, addr string) (err error) {
 	if b.isPeer {
-		b.client, err = centrifugoProtocol{server: b.server.addr}.subscribe(ctx, b.name, "")
+		b.client, err = centrifugoProtocol{server: addr}.subscribe(ctx, b.name, "")
 	} else {
-		url := "ws://" + b.server.addr + "/websocket?backend=none&session_id=" + b.name
+		url := "ws://" + addr + "/websocket?backend=none&session_id=" + b.name
 		options := &websocket.DialOptions{Subprotocols: []string{wsSubprotocol}}
 		b.client, _, err = websocket.Dial(ctx, url, options) //nolint:bodyclose // Dial closes it
 	}
@@ -127,32 +129,6 @@ func (b *inbox) open(ctx context.Context) (err error) {
 	context.AfterFunc(ctx, func() { _ = b.client.CloseNow() }) // a read under a context would start a timer
 	_, err = b.next("epoch")
 	return err
-}
-
-func (b *inbox) close() { b.server.close() }
-
-// append sends message n with an idempotency key, and waits for the response and for the message to arrive.
-func (b *inbox) append(ctx context.Context, n int) (time.Duration, error) {
-	path, body := "/websocket/messages?session_id="+b.name, `{"message_id":"%[2]d","payload":{"n":"%[2]d","p":%[3]s}}`
-	if b.isPeer {
-		path = "/api/publish"
-		body = `{"channel":%[1]q,"idempotency_key":"%[2]d","data":{"n":"%[2]d","p":%[3]s}}`
-	}
-	body = fmt.Sprintf(body, b.name, n, wsPayload)
-	const request = "POST %s HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
-	start := time.Now()
-	got, err := b.server.exchange(ctx, fmt.Appendf(nil, request, path, b.server.addr, len(body), body))
-	if err != nil {
-		return 0, err
-	}
-	if !bytes.HasPrefix(got.start, []byte("HTTP/1.1 20")) || bytes.Contains(got.body, []byte(`"error"`)) {
-		return 0, fmt.Errorf("the response is %s: %s", got.start, got.body)
-	}
-	arrived, err := b.next("n")
-	if err == nil && arrived != strconv.Itoa(n) {
-		err = fmt.Errorf("a message was lost, repeated or reordered: got %s, want %d", arrived, n)
-	}
-	return time.Since(start), err
 }
 
 // next returns a field of the next frame that has it.
@@ -166,4 +142,63 @@ func (b *inbox) next(name string) (string, error) {
 			return string(value), err
 		}
 	}
+}
+
+// appender is the server of some sessions. It has one session unless it sends lists.
+type appender struct {
+	conn
+	inboxes        []*inbox
+	isPeer, asList bool
+}
+
+// append sends message n of each session with an idempotency key. It waits for the response, and for each to arrive.
+func (a *appender) append(ctx context.Context, n int, arrived func(took time.Duration)) error {
+	path, body := a.request(n)
+	const request = "POST %s HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
+	start := time.Now()
+	got, err := a.exchange(ctx, fmt.Appendf(nil, request, path, a.addr, len(body), body))
+	if err != nil {
+		return err
+	}
+	if !bytes.HasPrefix(got.start, []byte("HTTP/1.1 20")) || bytes.Contains(got.body, []byte(`"error"`)) {
+		return fmt.Errorf("the response is %s: %.500s", got.start, got.body)
+	}
+	for _, b := range a.inboxes {
+		number, err := b.next("n")
+		if err != nil {
+			return fmt.Errorf("%s: %w", b.name, err)
+		}
+		if number != strconv.Itoa(n) {
+			return fmt.Errorf("%s: a message was lost, repeated or reordered: got %s, want %d", b.name, number, n)
+		}
+		arrived(time.Since(start))
+	}
+	return nil
+}
+
+// request returns the path and the body that carry message n of each session.
+func (a *appender) request(n int) (path string, body []byte) {
+	const (
+		fields      = `"message_id":"%[2]d","payload":{"n":"%[2]d","p":%[3]s}`
+		publication = `{"channel":%[1]q,"idempotency_key":"%[2]d","data":{"n":"%[2]d","p":%[3]s}}`
+	)
+	var head, item, tail string
+	switch {
+	case a.isPeer && a.asList: // without parallel, Centrifugo waits for Valkey after each command
+		path, head, item, tail = "/api/batch", `{"parallel":true,"commands":[`, `{"publish":`+publication+`}`, "]}"
+	case a.isPeer:
+		path, item = "/api/publish", publication
+	case a.asList:
+		path, head, item, tail = "/websocket/messages", `{"messages":[`, `{"session_id":%[1]q,`+fields+`}`, "]}"
+	default:
+		path, item = "/websocket/messages?session_id="+a.inboxes[0].name, `{`+fields+`}`
+	}
+	body = []byte(head)
+	for i, b := range a.inboxes {
+		if i > 0 {
+			body = append(body, ',')
+		}
+		body = fmt.Appendf(body, item, b.name, n, wsPayload)
+	}
+	return path, append(body, tail...)
 }

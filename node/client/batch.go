@@ -20,14 +20,27 @@ type BatchResult struct {
 	Err error
 }
 
-// batchResponse is the body of the response to POST /jobs/batch.
+// batchResponse is the body of the response to POST /jobs/batch, and to a list of messages.
 type batchResponse struct {
-	Results []struct {
-		HTTPStatus        int            `json:"http_status"`
-		RetryAfterSeconds int            `json:"retry_after_seconds"`
-		Durability        string         `json:"durability"`
-		Response          jsontext.Value `json:"response"`
-	} `json:"results"`
+	Results []batchItem `json:"results"`
+}
+
+type batchItem struct {
+	HTTPStatus        int            `json:"http_status"`
+	RetryAfterSeconds int            `json:"retry_after_seconds"`
+	Durability        string         `json:"durability"`
+	Response          jsontext.Value `json:"response"`
+}
+
+// itemError returns the error that a single request would return, or nil.
+func (c *Client) itemError(q request, r batchItem) error {
+	if r.HTTPStatus == http.StatusOK || r.HTTPStatus == http.StatusCreated {
+		return nil
+	}
+	return c.responseError(q, &http.Response{
+		StatusCode: r.HTTPStatus, Body: io.NopCloser(bytes.NewReader(r.Response)),
+		Header: http.Header{"Retry-After": {strconv.Itoa(r.RetryAfterSeconds)}},
+	})
 }
 
 // SubmitBatch submits up to job.MaxBatchJobs jobs in one request, and returns a result for each, in the same order. The node accepts
@@ -70,11 +83,8 @@ func submitBatch[T any](ctx context.Context, c *Client, jobs []T, durability str
 	}
 	results := make([]BatchResult, len(jobs))
 	for i, r := range got.Results {
-		if r.HTTPStatus != http.StatusOK && r.HTTPStatus != http.StatusCreated {
-			results[i].Err = c.responseError(q, &http.Response{
-				StatusCode: r.HTTPStatus, Body: io.NopCloser(bytes.NewReader(r.Response)),
-				Header: http.Header{"Retry-After": {strconv.Itoa(r.RetryAfterSeconds)}},
-			})
+		if err := c.itemError(q, r); err != nil {
+			results[i].Err = err
 		} else if err := json.Unmarshal(r.Response, &results[i].Receipt); err != nil {
 			return nil, fmt.Errorf("%s: %w: %w", q, ErrForeign, err)
 		}

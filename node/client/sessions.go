@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"iter"
 	"net/http"
 	"net/url"
@@ -53,6 +54,59 @@ func (c *Client) Append(ctx context.Context, to SessionName, messageID string, p
 	body := map[string]any{"message_id": messageID, "payload": payload}
 	q := request{method: http.MethodPost, path: "/websocket/messages", query: to.params(), body: body}
 	return fetch[Appended](ctx, c, q)
+}
+
+// SessionMessage has the arguments of Append, for AppendBatch.
+type SessionMessage struct {
+	To      SessionName
+	ID      string
+	Payload json.RawMessage
+}
+
+// AppendResult is the node's response for one message of AppendBatch.
+type AppendResult struct {
+	Appended
+	// Err is the error that Append would return for the message, or nil.
+	Err error
+}
+
+// AppendBatch records up to 1,000 messages for any sessions in one request, and returns a result for each, in the same
+// order. It is safe to repeat after any error.
+//
+// If the node rejects a message for now, it also rejects the later ones of that session. Resend them before the next batch.
+func (c *Client) AppendBatch(ctx context.Context, messages []SessionMessage) ([]AppendResult, error) {
+	type listed struct {
+		SessionID string          `json:"session_id"`
+		UserID    string          `json:"user_id,omitzero"`
+		Route     string          `json:"route,omitzero"`
+		Host      string          `json:"host,omitzero"`
+		MessageID string          `json:"message_id"`
+		Payload   json.RawMessage `json:"payload"`
+	}
+	list := make([]listed, len(messages))
+	for i, m := range messages {
+		if !json.Valid(m.Payload) {
+			return nil, fault.New(fault.Invalid, "the payload of message %d must be one JSON value, got %.64q", i, m.Payload)
+		}
+		list[i] = listed{m.To.ID, m.To.UserID, m.To.Route, m.To.Host, m.ID, m.Payload}
+	}
+	q := request{method: http.MethodPost, path: "/websocket/messages", body: map[string][]listed{"messages": list}}
+	got, err := fetch[batchResponse](ctx, c, q)
+	if err != nil {
+		return nil, err
+	}
+	if len(got.Results) != len(messages) {
+		return nil, fmt.Errorf("%s: %d results for %d messages: %w", q, len(got.Results), len(messages), ErrForeign)
+	}
+	results := make([]AppendResult, len(messages))
+	for i, r := range got.Results {
+		if err := c.itemError(q, r); err != nil {
+			results[i].Err = err
+		} else if err := json.Unmarshal(r.Response, &results[i].Appended); err != nil {
+			return nil, fmt.Errorf("%s: %w: %w", q, ErrForeign, err)
+		}
+	}
+	return results, nil
 }
 
 // Session describes a WebSocket session that has a transcript. Its times are Unix milliseconds.

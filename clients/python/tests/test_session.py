@@ -268,3 +268,23 @@ def test_inbox_opens_with_a_part_of_what_a_server_has_appended(client: aquifer.C
             assert next(iter(inbox)).data == {"n": first}
     with pytest.raises(ValueError, match="only one of after, from_ and last"):
         aquifer.Session(proxy.url, session_id=name, last=1, after="5-5")
+
+
+def test_batch_of_appends_has_a_result_for_each_message(client: aquifer.Client, proxy: Proxy) -> None:
+    name = os.urandom(8).hex()
+    first, invalid, of_user, repeat = client.append_batch(
+        [
+            {"session_id": name, "message_id": "1", "payload": b"\xff"},
+            {"session_id": name, "message_id": "", "payload": 2},
+            {"session_id": name, "user_id": 7, "message_id": "1", "payload": 3},
+            {"session_id": name, "message_id": "1", "payload": 4},
+        ]
+    )
+    assert isinstance(first, dict)
+    assert repeat == {"stream_id": first["stream_id"], "duplicate": True}
+    assert isinstance(invalid, aquifer.APIError)
+    assert "message_id is required" in str(invalid)
+    assert isinstance(of_user, dict)
+    assert client.append(name, "1", 0, user_id="7") == {"stream_id": of_user["stream_id"], "duplicate": True}
+    with aquifer.Session(proxy.url, session_id=name, inbox=True) as inbox:
+        assert next(iter(inbox)).data == {"$binary": "/w=="}

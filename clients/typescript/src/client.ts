@@ -5,7 +5,7 @@ import { type MapOptions, Mapper } from "./map.ts";
 import { OwnerCache } from "./owners.ts";
 import { persist, resumable } from "./resume.ts";
 import { Semaphore } from "./semaphore.ts";
-import type { Appended, SessionName } from "./session-name.ts";
+import type { Appended, SessionMessage, SessionName } from "./session-name.ts";
 import { parseEvents } from "./sse.ts";
 import { chunks, endsWithin, onAbort, watchedJSON } from "./stream.ts";
 import { Waits } from "./wait.ts";
@@ -258,10 +258,19 @@ export class Client {
 
   /** Writes a JSON value into a WebSocket session, which it starts if need be. A repeat of `messageId` adds nothing. */
   async append(to: SessionName, messageId: string, payload: unknown, options: CallOptions = {}): Promise<Appended> {
-    // The node rejects an empty value. Dropping an undefined one instead would name another session.
-    const query = new URLSearchParams(Object.entries(to).map(([name, value]) => [name, String(value ?? "")]));
+    const query = new URLSearchParams(textsOf(to));
     const message = { message_id: messageId, payload };
     return (await this.#send("POST", `/websocket/messages?${query}`, options, message)).json();
+  }
+
+  /**
+   * Writes up to 1,000 messages into any sessions, and returns a receipt or an error for each, in order.
+   *
+   * After a 429 or a 503, the later messages of that session get 503. Resend them before the next batch.
+   */
+  async appendBatch(list: readonly SessionMessage[], options: CallOptions = {}): Promise<(Appended | AquiferError)[]> {
+    const messages = list.map(({ payload, ...names }) => ({ ...textsOf(names), payload }));
+    return receiptsOf<Appended>(await (await this.#send("POST", "/websocket/messages", options, { messages })).json());
   }
 
   async *#pages(
@@ -303,9 +312,14 @@ export class Client {
   }
 }
 
-function receiptsOf({ results }: { results: BatchResult[] }): (Receipt | AquiferError)[] {
+/** The node rejects an empty value. Dropping an undefined one instead would name another session. */
+function textsOf(name: SessionName): Record<string, string> {
+  return Object.fromEntries(Object.entries(name).map(([field, value]) => [field, String(value ?? "")]));
+}
+
+function receiptsOf<T = Receipt>({ results }: { results: BatchResult[] }): (T | AquiferError)[] {
   return results.map((r) =>
-    r.http_status < 300 ? (r.response as Receipt) : new AquiferError(r.http_status, r.response, r.retry_after_seconds),
+    r.http_status < 300 ? (r.response as T) : new AquiferError(r.http_status, r.response, r.retry_after_seconds),
   );
 }
 

@@ -10,6 +10,14 @@ export interface SessionName {
   host?: string;
 }
 
+/** A message of `appendBatch`, with the name of its session. */
+export interface SessionMessage extends SessionName {
+  /** A repeat adds nothing. */
+  message_id: string;
+  /** Any JSON value. */
+  payload: unknown;
+}
+
 /** The receipt of an append. */
 export interface Appended {
   /** The message's cursor. */

@@ -14,7 +14,7 @@ from ._errors import APIError, json_object, response_error
 from ._events import EventSource
 from ._pages import Pages
 from ._response import BodySource
-from ._schema import Appended, Durability, Job, JobFilter, Receipt, SessionName, Submission
+from ._schema import Appended, Durability, Job, JobFilter, Receipt, SessionMessage, SessionName, Submission
 from ._steps import WAITS
 
 # The node writes to an event stream every 15 s.
@@ -95,12 +95,16 @@ class API:
         return self._http.build_request(method, self._base + path, params=params, json=body, headers=self._headers)
 
     def append(self, session_id: str, message_id: str, payload: object, name: SessionName) -> httpx2.Request:
-        if isinstance(payload, bytes):
-            payload = {"$binary": base64.b64encode(payload).decode()}
-        # The node rejects an empty value. Dropping a None instead would name another session.
-        params = {"session_id": session_id} | {key: "" if value is None else str(value) for key, value in name.items()}
-        url, body = self._base + "/websocket/messages", {"message_id": message_id, "payload": payload}
+        params = {"session_id": session_id} | _texts(name)
+        url, body = self._base + "/websocket/messages", {"message_id": message_id, "payload": _wrapped(payload)}
         return self._http.build_request("POST", url, params=params, json=body, headers=self._headers)
+
+    def append_batch(self, messages: Iterable[SessionMessage]) -> httpx2.Request:
+        listed = [
+            _texts({key: value for key, value in m.items() if key != "payload"}) | {"payload": _wrapped(m["payload"])}
+            for m in messages
+        ]
+        return self._post("/websocket/messages", _json({"messages": listed}).encode(), None)
 
     def events(self, job_id: str, last_id: str | None, observe: bool) -> EventSource:
         request = self.job("GET", job_id, "/stream?observe=true" if observe else "/stream")
@@ -119,6 +123,15 @@ def encode_job(job: Submission) -> bytes:
         del fields["body"]
         fields["body_base64"] = base64.b64encode(body).decode()
     return _json(fields).encode()
+
+
+def _texts(name: Mapping[str, object]) -> dict[str, str]:
+    # The node rejects an empty value. Dropping a None instead would name another session.
+    return {key: "" if value is None else str(value) for key, value in name.items()}
+
+
+def _wrapped(payload: object) -> object:
+    return {"$binary": base64.b64encode(payload).decode()} if isinstance(payload, bytes) else payload
 
 
 def checked_id(job_id: str) -> str:
@@ -151,6 +164,14 @@ def decode_job(response: httpx2.Response) -> Job:
 
 
 def decode_batch(response: httpx2.Response) -> list[Receipt | APIError]:
+    return _results(response)
+
+
+def decode_appended_batch(response: httpx2.Response) -> list[Appended | APIError]:
+    return _results(response)
+
+
+def _results(response: httpx2.Response) -> list[Any]:
     return [
         r["response"]
         if r["http_status"] in (200, 201)

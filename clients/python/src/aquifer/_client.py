@@ -8,7 +8,16 @@ from typing import Self, Unpack
 import anyio
 import httpx2
 
-from ._api import API, Headers, checked_id, decode_appended, decode_batch, decode_job, decode_receipt
+from ._api import (
+    API,
+    Headers,
+    checked_id,
+    decode_appended,
+    decode_appended_batch,
+    decode_batch,
+    decode_job,
+    decode_receipt,
+)
 from ._errors import APIError
 from ._events import Event
 from ._follow import afollow, follow
@@ -18,7 +27,7 @@ from ._owners import OwnerCache
 from ._pages import apaginate, paginate
 from ._response import AsyncJobResponse, JobResponse
 from ._retry import DEFAULT_PATIENCE
-from ._schema import Appended, Durability, Job, JobFilter, Receipt, SessionName, Submission
+from ._schema import Appended, Durability, Job, JobFilter, Receipt, SessionMessage, SessionName, Submission
 from ._steps import AsyncSender, Sender
 from ._wait import Park, Waits
 
@@ -180,6 +189,13 @@ class Client:
         """Write bytes or a JSON value into a WebSocket session. It is safe to repeat with the same message_id."""
         return decode_appended(self._sender.send(self._api.append(session_id, message_id, payload, name)))
 
+    def append_batch(self, messages: Iterable[SessionMessage]) -> list[Appended | APIError]:
+        """Write up to 1,000 messages into any sessions, and return a receipt or an error for each, in order.
+
+        After a 429 or a 503, the later messages of that session get 503. Resend them before the next batch.
+        """
+        return decode_appended_batch(self._sender.send(self._api.append_batch(messages)))
+
     def close(self) -> None:
         """Close the connections."""
         self._http.close()
@@ -318,6 +334,10 @@ class AsyncClient:
     async def append(self, session_id: str, message_id: str, payload: object, **name: Unpack[SessionName]) -> Appended:
         """See Client.append."""
         return decode_appended(await self._sender.send(self._api.append(session_id, message_id, payload, name)))
+
+    async def append_batch(self, messages: Iterable[SessionMessage]) -> list[Appended | APIError]:
+        """See Client.append_batch."""
+        return decode_appended_batch(await self._sender.send(self._api.append_batch(messages)))
 
     async def aclose(self) -> None:
         """Close the connections."""

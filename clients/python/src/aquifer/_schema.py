@@ -177,6 +177,14 @@ class SessionName(TypedDict, total=False):
     """The site's host, if its route serves several."""
 
 
+class SessionMessage(SessionName):
+    """A message of append_batch, with the arguments of append."""
+
+    session_id: str
+    message_id: str
+    payload: object
+
+
 class Appended(TypedDict):
     """The receipt of an append. stream_id is the message's cursor."""
 

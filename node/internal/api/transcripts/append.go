@@ -10,8 +10,17 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+)
+
+const (
+	// smallBody is the size up to which a body needs no reservation of memory.
+	smallBody = 16 << 10
+	// bodyTimeout bounds how long a slow client holds its reservation.
+	bodyTimeout = time.Minute
 )
 
 // appended is the response to POST /websocket/messages.
@@ -23,53 +32,106 @@ type appended struct {
 // serveAppend serves POST /websocket/messages.
 func (rd *Reader) serveAppend(w http.ResponseWriter, r *http.Request) {
 	var a sitesession.Address
-	params, err := paramsOf(r, "session_id", "user_id", "route", "host")
-	if err == nil {
-		a, err = rd.addressOf(r, params)
+	isList := r.URL.RawQuery == ""
+	if !isList {
+		params, err := paramsOf(r, "session_id", "user_id", "route", "host")
+		if err == nil {
+			a, err = rd.addressOf(r, params)
+		}
+		if err != nil {
+			rejectRequest(w, err)
+			return
+		}
 	}
-	var message protocol.Envelope
+	memory := bodymem.Account{Budget: rd.Memory}
+	defer memory.Close()
+	body, err := rd.readBody(w, r, &memory)
+	_, overloaded := errors.AsType[*websocket.OverloadError](err)
+	switch {
+	case overloaded:
+		writeTemporary(w, err)
+	case err != nil:
+		rejectRequest(w, err)
+	case isList:
+		rd.appendList(w, r, body)
+	default:
+		rd.appendOne(w, r, a, body)
+	}
+}
+
+func (rd *Reader) appendOne(w http.ResponseWriter, r *http.Request, a sitesession.Address, body []byte) {
+	var c websocket.Change
+	message, err := protocol.ParseInbound(body)
 	if err == nil {
-		message, err = rd.readMessage(w, r)
+		c, err = changeOf(message)
 	}
 	if err != nil {
 		rejectRequest(w, err)
 		return
 	}
-	c := websocket.Change{MessageID: protocol.PrefixAppend + message.MessageID, Payload: message.Payload}
 	done, err := rd.Server.ApplyAt(r.Context(), a, c)
-	switch {
-	case err != nil:
+	if err != nil {
 		writeTemporary(w, err)
-	case done.Duplicate:
-		httpjson.Write(w, http.StatusOK, appended{done.StreamID, true})
-	default:
-		httpjson.Write(w, http.StatusCreated, appended{StreamID: done.StreamID})
+		return
 	}
+	status, receipt := receiptOf(done)
+	httpjson.Write(w, status, receipt)
 }
 
-func (rd *Reader) readMessage(w http.ResponseWriter, r *http.Request) (m protocol.Envelope, _ error) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, rd.MaxMessageBytes))
-	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
-		return m, &statusError{http.StatusRequestEntityTooLarge, fmt.Sprintf(
-			"the body must have at most %d bytes (AQUIFER_WS_MAX_MESSAGE_BYTES), got %d",
-			rd.MaxMessageBytes, max(r.ContentLength, rd.MaxMessageBytes+1))}
+func receiptOf(done websocket.Applied) (status int, _ appended) {
+	if done.Duplicate {
+		return http.StatusOK, appended{done.StreamID, true}
 	}
+	return http.StatusCreated, appended{StreamID: done.StreamID}
+}
+
+// readBody charges a body and the payloads that are copied from it to memory.
+func (rd *Reader) readBody(w http.ResponseWriter, r *http.Request, memory *bodymem.Account) (body []byte, err error) {
+	if r.ContentLength > rd.MaxMessageBytes {
+		return nil, rd.tooLarge(r.ContentLength)
+	}
+	if 0 <= r.ContentLength && r.ContentLength <= smallBody {
+		body = make([]byte, r.ContentLength)
+		_, err = io.ReadFull(r.Body, body)
+		return body, err
+	}
+	// A transport without deadlines, such as an in-process one, has no slow clients.
+	connection := http.NewResponseController(w)
+	_ = connection.SetReadDeadline(time.Now().Add(bodyTimeout))
+	body, err = memory.ReadAll(http.MaxBytesReader(w, r.Body, rd.MaxMessageBytes))
 	if err == nil {
-		m, err = protocol.ParseInbound(body)
+		_ = connection.SetReadDeadline(time.Time{})
+		err = memory.Add(int64(len(body)))
 	}
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return nil, rd.tooLarge(rd.MaxMessageBytes + 1)
+	}
+	if f, ok := errors.AsType[*fault.Error](err); ok && f.Limit != nil {
+		return nil, &websocket.OverloadError{
+			Reason: f.Limit.Reason, Detail: f.Detail, Limit: f.Limit.Limit, Current: f.Limit.Current, RetryAfter: f.RetryAfter,
+		}
+	}
+	return body, err
+}
+
+func (rd *Reader) tooLarge(size int64) error {
+	return &statusError{http.StatusRequestEntityTooLarge, fmt.Sprintf(
+		"the body must have at most %d bytes (AQUIFER_WS_MAX_MESSAGE_BYTES), got %d", rd.MaxMessageBytes, size)}
+}
+
+// changeOf checks a message, and returns the change that appends it.
+func changeOf(m protocol.Envelope) (c websocket.Change, _ error) {
 	const maxID = protocol.MaxIDBytes - len(protocol.PrefixAppend)
 	switch {
-	case err != nil:
-		return m, err
 	case m.MessageID == "":
-		return m, errors.New("message_id is required")
+		return c, errors.New("message_id is required")
 	case len(m.MessageID) > maxID:
-		return m, fmt.Errorf("message_id must have at most %d bytes, got %d", maxID, len(m.MessageID))
+		return c, fmt.Errorf("message_id must have at most %d bytes, got %d", maxID, len(m.MessageID))
 	case len(m.Payload) == 0:
-		return m, errors.New("payload is required")
+		return c, errors.New("payload is required")
 	}
-	_, _, err = protocol.RawMessage(m.Payload) // a page could not unwrap it
-	return m, err
+	_, _, err := protocol.RawMessage(m.Payload) // a page could not unwrap it
+	return websocket.Change{MessageID: protocol.PrefixAppend + m.MessageID, Payload: m.Payload}, err
 }
 
 // writeTemporary responds with an error of websocket.Server.ApplyAt. All but one are temporary.

@@ -22,6 +22,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
@@ -50,6 +51,8 @@ type Reader struct {
 	// Server has the Catalog.
 	Server          *websocket.Server
 	MaxMessageBytes int64
+	// Memory is the budget for the bodies of appends.
+	Memory bodymem.Budget
 	// CheckSession returns an error unless a socket could open a session.
 	CheckSession func(sitesession.Address) error
 	// PendingJobs counts this node's jobs that are yet to write to a user's sessions.

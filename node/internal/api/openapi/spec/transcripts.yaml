@@ -4,10 +4,12 @@ paths:
     post:
       operationId: appendWebSocketMessage
       tags: [protocols]
-      summary: Write a message into a session
-      description: Starts the session if need be. Clients get an event whose ID is `append:` and `message_id`. A repeat is safe.
+      summary: Write a message into a session, or a list of messages into any sessions
+      description: >-
+        Starts the session if need be. Clients get an event whose ID is `append:` and `message_id`. A repeat is safe.
+        A request without a query has a list, whose messages name their sessions, and gets 200 with a result for each.
       parameters:
-        - {name: session_id, in: query, required: true, description: "The session's ID, or its name at a site.", schema: {type: string}}
+        - {name: session_id, in: query, description: "The session's ID, or its name at a site. Required for a single message.", schema: {type: string}}
         - {$ref: "#/components/parameters/SessionUser"}
         - {$ref: "#/components/parameters/SessionRoute"}
         - {$ref: "#/components/parameters/SessionHost"}
@@ -15,14 +17,20 @@ paths:
         required: true
         content:
           application/json:
-            schema: {$ref: "#/components/schemas/SessionMessage"}
+            schema:
+              anyOf:
+                - {$ref: "#/components/schemas/SessionMessage"}
+                - {$ref: "#/components/schemas/SessionMessageList"}
             example: {message_id: export-7, payload: {text: The export is ready.}}
       responses:
         "200":
-          description: The session already has a message with this ID.
+          description: The session already has a message with this ID. For a list, the results of its messages.
           content:
             application/json:
-              schema: {$ref: "#/components/schemas/Appended"}
+              schema:
+                anyOf:
+                  - {$ref: "#/components/schemas/Appended"}
+                  - {$ref: "#/components/schemas/AppendResults"}
         "201":
           description: The message is recorded.
           content:
@@ -152,6 +160,40 @@ components:
       properties:
         message_id: {type: string, minLength: 1, description: Unique in the session.}
         payload: {description: 'Any JSON value. A page gets `{"$text":"…"}` as that text, and `{"$binary":"…"}` as the bytes of that base64.'}
+    SessionMessageList:
+      type: object
+      required: [messages]
+      properties:
+        messages: {type: array, minItems: 1, maxItems: 1000, items: {$ref: "#/components/schemas/ListedMessage"}}
+    ListedMessage:
+      type: object
+      required: [session_id, message_id, payload]
+      properties:
+        session_id: {type: string, minLength: 1, description: "The session's ID, or its name at a site."}
+        user_id: {type: string, minLength: 1, description: Selects the session of a user. A user token implies its own.}
+        route: {type: string, description: Selects the session of a site.}
+        host: {type: string, description: "The site's host, if its route serves several."}
+        message_id: {type: string, minLength: 1, description: Unique in the session.}
+        payload: {description: "Any JSON value, as in a single message."}
+    AppendResults:
+      type: object
+      required: [results]
+      properties:
+        results:
+          type: array
+          description: One for each message, in order. After a 429 or a 503, the later messages of that session get 503.
+          items: {$ref: "#/components/schemas/AppendResult"}
+    AppendResult:
+      type: object
+      required: [http_status, response]
+      properties:
+        http_status: {type: integer, description: The status that a single append of the message gets.}
+        retry_after_seconds: {type: integer, description: Present if the message may be sent again.}
+        response:
+          description: A receipt for the statuses 200 and 201, and otherwise an error.
+          anyOf:
+            - {$ref: "#/components/schemas/Appended"}
+            - {$ref: "#/components/schemas/Error"}
     Appended:
       type: object
       required: [stream_id]
