@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/network/gather"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/internal/stack"
 )
 
 const (
@@ -37,7 +38,7 @@ func Serve(w http.ResponseWriter, r *http.Request, next http.Handler, log *slog.
 	largeBytes := new(atomic.Int64)
 	for i, request := range requests {
 		go func() {
-			growStack(i)
+			stack.Grow()
 			resp := &response{position: i, header: make(http.Header, 16)}
 			if request.Method == http.MethodGet {
 				resp.largeBytes = largeBytes
@@ -72,15 +73,6 @@ func Serve(w http.ResponseWriter, r *http.Request, next http.Handler, log *slog.
 		w.Header().Set("Content-Length", strconv.Itoa(len(frames))) // has no effect after an earlier write
 		_ = out.Write(frames)
 	}
-}
-
-// growStack gives a new goroutine the stack that a submission needs. Growing it step by step inside the handler would copy it several
-// times. The parameter and the result keep the compiler from dropping the array.
-//
-//go:noinline
-func growStack(i int) byte {
-	var frame [10 << 10]byte
-	return frame[i]
 }
 
 func readRequests(w http.ResponseWriter, r *http.Request) (requests []*http.Request, _ error) {

@@ -1,10 +1,10 @@
 package session
 
 import (
-	"runtime"
 	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/stack"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 )
 
@@ -53,7 +53,7 @@ func (m *monitor) StartWorker(running *bool, step func() bool) {
 	}
 	*running = true
 	m.Spawn(func() {
-		growStack(false)
+		stack.Grow()
 		m.Lock()
 		defer m.Unlock()
 		for more := true; more; {
@@ -63,17 +63,6 @@ func (m *monitor) StartWorker(running *bool, step func() bool) {
 		}
 		*running = false
 	})
-}
-
-// growStack gives a new goroutine the stack that a worker needs. Each message starts workers, and growing a stack
-// that already has many frames took a tenth of their time. The caller passes false, so that the frame stays unused.
-//
-//go:noinline
-func growStack(use bool) {
-	if use {
-		var frame [10 << 10]byte
-		runtime.KeepAlive(&frame)
-	}
 }
 
 // Unlocked runs f, which does I/O, with the monitor released.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
+	"github.com/aquifer-fleet/aquifer/internal/stack"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
@@ -78,6 +79,7 @@ func (rd *Reader) appendList(w http.ResponseWriter, r *http.Request, body []byte
 	var writers sync.WaitGroup
 	for range min(len(bySession), listParallelism) {
 		writers.Go(func() {
+			stack.Grow()
 			for messages := range sessions {
 				rd.appendInOrder(r.Context(), messages, deadline)
 			}
