@@ -33,8 +33,15 @@ func (w *socketWiring) addTranscriptRoutes(s transcript.Store, onDisk bool, serv
 		reader.Peers, reader.SelfID = w.peers.cluster, w.cfg.Cluster.SelfID
 	}
 	w.register(feature{Name: "transcripts", Routes: reader.Routes()})
+	waits := webhook.NewSessionWaits(w.jobs.scheduler.RetryEarly)
+	w.register(feature{Name: "session deliveries", Run: func(ctx context.Context) error {
+		// The causes of the waits are not stored, so an attempt finds them again. After an error, it only comes later.
+		_ = w.jobs.scheduler.RetryNow(ctx, w.storage.store, job.SessionReceiver)
+		waits.Run(ctx)
+		return nil
+	}})
 	w.jobs.hookRunner.Deliverer.Sessions = webhook.Sessions{
-		MaxBytes: int(maxBytes) - eventOverhead,
+		MaxBytes: int(maxBytes) - eventOverhead, Waits: waits,
 		Append: func(ctx context.Context, s job.Snapshot, payload []byte) error {
 			_, err := server.ApplyAt(ctx, s.Job.Request.Session(), websocket.Change{
 				MessageID: protocol.PrefixJob + s.Job.ID.String(), Payload: payload, KeepUntil: s.State.ExpiresAt,

@@ -22,6 +22,11 @@ func (a *Agenda) RetryNow(ctx context.Context, lanes store.Lanes, host string) e
 			retries = append(retries, d)
 		}
 	}
+	return a.RetryEarly(ctx, retries)
+}
+
+// RetryEarly returns scheduled retries to their queues. It skips those that have changed meanwhile.
+func (a *Agenda) RetryEarly(ctx context.Context, retries []store.Due) error {
 	for batch := range slices.Chunk(retries, dueBatch) {
 		if _, failed := a.processAll(ctx, batch); failed > 0 {
 			return fmt.Errorf("the store has failed to queue %d retries", failed)

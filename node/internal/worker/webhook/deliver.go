@@ -141,15 +141,10 @@ func (d *Deliverer) Deliver(ctx context.Context, t Turn) (_ Outcome, due time.Ti
 	if !t.Depart(ctx) {
 		return Unsent, time.Time{}
 	}
-	began := time.Now()
 	if s.Job.Request.ToSession() {
-		next := d.toSession(ctx, s, call.Body)
-		if next.State != job.WebhookDelivered && ctx.Err() != nil {
-			return Owed, time.Time{}
-		}
-		d.log(ctx, t.Entry, next, time.Since(began))
-		return d.settle(ctx, t.Entry, s.Job, next)
+		return d.toSession(ctx, t.Entry, s, call.Body)
 	}
+	began := time.Now()
 	reply := d.send(ctx, call, s)
 	if reply.Status == 0 && ctx.Err() != nil {
 		return Owed, time.Time{}

@@ -19,6 +19,7 @@
 // process exits first, the delivery stays pending, and the next process repeats it with the same ID.
 //
 // A delivery to a WebSocket session is an append, which records a job's event once however often it is repeated.
+// Those that fail for one cause wait together: see SessionWaits.
 //
 // HTTP transport, pacing and queueing belong to other packages.
 //

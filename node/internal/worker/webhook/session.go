@@ -10,8 +10,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket"
 )
 
-// maxSessionWait is the longest time between two attempts of a delivery to a session.
-const maxSessionWait = 30 * time.Second
+// sessionWait is when a delivery to a session is retried, unless SessionWaits retries it earlier.
+const sessionWait = time.Minute
 
 // hostRequired is the last error of a delivery that has got websocket.ErrHostRequired.
 const hostRequired job.ErrorClass = "host_required"
@@ -22,6 +22,7 @@ type Sessions struct {
 	Append func(ctx context.Context, s job.Snapshot, payload []byte) error
 	// MaxBytes is the size of the largest payload.
 	MaxBytes int
+	Waits    *SessionWaits
 }
 
 // sessionBody is the payload of a job's event. It has no response headers, because a browser gets it.
@@ -63,34 +64,45 @@ func sessionPayload(s job.Snapshot, whole []byte, maxBytes int) ([]byte, error) 
 	}
 }
 
-// toSession makes one attempt of a delivery to a session, and returns the delivery's next state. A session is no
-// receiver, so a failure slows no other delivery, and uses no retry.
-func (d *Deliverer) toSession(ctx context.Context, s job.Snapshot, payload []byte) job.Webhook {
-	next := job.Webhook{State: job.WebhookPending, Attempts: s.Webhook.Attempts + 1, Uncharged: s.Webhook.Uncharged}
-	now := time.Now()
+// toSession makes one attempt of a delivery to a session, and records it. A session is no receiver, so a failure slows
+// no other delivery, and uses no retry.
+func (d *Deliverer) toSession(ctx context.Context, e job.Entry, s job.Snapshot, payload []byte) (Outcome, time.Time) {
+	began := time.Now()
 	err := errors.ErrUnsupported
 	if d.Sessions.Append != nil {
 		err = d.Sessions.Append(ctx, s, payload)
 	}
+	if err != nil && ctx.Err() != nil {
+		return Owed, time.Time{}
+	}
+	next := afterAppend(s, err, time.Now())
+	d.log(ctx, e, next, time.Since(began))
+	outcome, due := d.settle(ctx, e, s.Job, next)
+	mayWait := err != nil || s.Webhook.Attempts > 0
+	if mayWait && d.Sessions.Waits != nil {
+		d.Sessions.Waits.record(e, causeOf(err), due)
+	}
+	return outcome, due
+}
+
+// afterAppend returns the state of a delivery after an attempt.
+func afterAppend(s job.Snapshot, err error, now time.Time) job.Webhook {
+	next := job.Webhook{State: job.WebhookFailed, Attempts: s.Webhook.Attempts + 1, Uncharged: s.Webhook.Uncharged}
 	switch {
-	case errors.Is(err, websocket.ErrHostRequired):
-		next.State = job.WebhookFailed
-		next.LastStatus = http.StatusBadRequest
-		next.LastError = hostRequired
-		return next
 	case err == nil:
 		next.State = job.WebhookDelivered
 		next.LastStatus = http.StatusCreated
 		next.DeliveredAt = now.UnixMilli()
-		return next
-	}
-	next.LastStatus = http.StatusServiceUnavailable
-	next.Uncharged++
-	due := now.Add(min(time.Second+now.Sub(time.UnixMilli(s.State.EndedAt))/20, maxSessionWait))
-	if s.MayRetryWebhook(0, 1, due) {
-		next.DueAt = due.UnixMilli()
-	} else {
-		next.State = job.WebhookFailed
+	case errors.Is(err, websocket.ErrHostRequired):
+		next.LastStatus = http.StatusBadRequest
+		next.LastError = hostRequired
+	default:
+		next.LastStatus = http.StatusServiceUnavailable
+		next.Uncharged++
+		if due := now.Add(sessionWait); s.MayRetryWebhook(0, 1, due) {
+			next.State = job.WebhookPending
+			next.DueAt = due.UnixMilli()
+		}
 	}
 	return next
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
 
 // call expects a status, and a body that contains a text.
@@ -47,8 +48,13 @@ func (w *world) append(n *nodetest.Node, session, id string, status int) {
 // submit returns the ID of one of Ada's jobs.
 func (w *world) submit(n *nodetest.Node, url, to string, delay time.Duration) string {
 	w.t.Helper()
-	body := fmt.Sprintf(`{"user_id":"ada","idempotent_key":%q,"method":"GET","url":%q,"webhook_url":%[1]q,"delay_ms":%[3]d}`,
-		to, url, delay.Milliseconds())
+	return w.submitAs(n, to, url, to, delay)
+}
+
+func (w *world) submitAs(n *nodetest.Node, key, url, to string, delay time.Duration) string {
+	w.t.Helper()
+	body := fmt.Sprintf(`{"user_id":"ada","idempotent_key":%q,"method":"GET","url":%q,"webhook_url":%q,"delay_ms":%d}`,
+		key, url, to, delay.Milliseconds())
 	var accepted struct {
 		ID string `json:"job_id"`
 	}
@@ -109,6 +115,75 @@ func TestOnlyTheSessionsOfADeadMemberWaitForIt(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		w.expectHistory(nodes[2], old, "transcript_lost", "job:"+result, "append:1")
+	})
+}
+
+// submitMany submits jobs that deliver to one session, and returns their IDs.
+func (w *world) submitMany(n *nodetest.Node, session string, count int) (ids []string) {
+	url := w.Target("tool.test").URL("/")
+	for i := range count {
+		ids = append(ids, w.submitAs(n, fmt.Sprint(session, i), url, "session:"+session, 0))
+	}
+	return ids
+}
+
+// attemptsOf expects a state of the jobs' deliveries, and returns the sum of their attempts.
+func (w *world) attemptsOf(n *nodetest.Node, ids []string, state string) (sum int) {
+	w.t.Helper()
+	for _, id := range ids {
+		var got struct{ Webhook struct{ Attempts int } }
+		json.Unmarshal([]byte(w.call(n, "GET /jobs/"+id, "", http.StatusOK, `"webhook":{"state":"`+state)), &got)
+		sum += got.Webhook.Attempts
+	}
+	return sum
+}
+
+func TestDeliveriesToAnAbsentRegionWaitTogetherAndResumeOnItsReturn(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		t.Run(fmt.Sprint("the sender restarts: ", restarts), func(t *testing.T) {
+			run(t, func(t *testing.T, w *world) {
+				ams, iad := w.twoRegions()
+				w.append(iad, "away", "1", http.StatusCreated)
+				w.append(ams, "here", "1", http.StatusCreated)
+				time.Sleep(time.Second)
+				iad.Kill(nodetest.ProcessDeath)
+				waiting := w.submitMany(ams, "away", 40)
+				time.Sleep(90 * time.Second)
+				before := w.attemptsOf(ams, waiting, "pending")
+				healthy := w.submitMany(ams, "here", 1)
+				time.Sleep(2 * time.Second)
+				w.attemptsOf(ams, healthy, "delivered")
+				time.Sleep(18 * time.Second)
+				if got := w.attemptsOf(ams, waiting, "pending") - before; got > 2*20+1 {
+					t.Errorf("40 deliveries made %d attempts in 20 s", got)
+				}
+				if restarts {
+					ams.Kill(nodetest.ProcessDeath)
+					ams.Start()
+				}
+				iad.Start()
+				time.Sleep(5 * time.Second)
+				w.attemptsOf(ams, waiting, "delivered")
+				w.call(iad, "GET /websocket/transcript?session_id=away", "", http.StatusOK, `"records":41`)
+			})
+		})
+	}
+}
+
+func TestDeliveriesResumeWhenTheirNodeIsGivenUp(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		nodes := w.cluster("static", "", "a", "b")
+		session := w.chatOf("s", "b", "a").id
+		w.append(nodes[1], session, "1", http.StatusCreated)
+		nodes[1].Kill(nodetest.PowerCut)
+		w.append(nodes[0], session, "2", http.StatusServiceUnavailable)
+		givenUp := time.Now().Add(transcriptmove.AbsenceLimit)
+		time.Sleep(30 * time.Second)
+		waiting := w.submitMany(nodes[0], session, 10)
+		time.Sleep(time.Until(givenUp) - 5*time.Second)
+		w.attemptsOf(nodes[0], waiting, "pending")
+		time.Sleep(10 * time.Second)
+		w.attemptsOf(nodes[0], waiting, "delivered")
 	})
 }
 
