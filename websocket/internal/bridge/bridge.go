@@ -29,6 +29,7 @@ func Start(client, owner *socket.Conn, done func()) *Bridge {
 	// A stalled write needs no handling here: the owner sees the backpressure, and the pings find a dead peer.
 	client.Monitor(owner.Abort, func() {})
 	owner.Monitor(func() {}, func() {})
+	owner.PipeLargeTo(client)
 	lost := (&protocol.Envelope{Reason: protocol.ReasonOwnerLost}).AppendJSON(nil)
 	go b.run(func() {
 		relay(client, owner, websocket.CloseError{Code: websocket.StatusGoingAway, Reason: ClientLost})

@@ -39,6 +39,7 @@ type Pool struct {
 	messages   uint64
 	waiters    []*waiter // oldest message first
 	stall      *time.Timer
+	lastInTurn map[string]chan struct{} // by session; closed when its latest GrowInTurn returns
 }
 
 // New returns a pool, or nil if source is nil.
@@ -46,7 +47,7 @@ func New(source Source) *Pool {
 	if source == nil {
 		return nil
 	}
-	return &Pool{source: source}
+	return &Pool{source: source, lastInTurn: make(map[string]chan struct{})}
 }
 
 // Lease is the memory of one message or queue. One goroutine at a time may call its methods, and the last call must be Set(0).
@@ -74,6 +75,16 @@ func (p *Pool) Contended() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.waiters) > 0 || p.used > p.share()
+}
+
+// Awaited reports whether a message is waiting.
+func (p *Pool) Awaited() bool {
+	if p == nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.waiters) > 0
 }
 
 func (p *Pool) share() int64 { return max(p.source.Available()+p.used, 0) / shareDivisor }
@@ -108,6 +119,32 @@ func (l *Lease) Grow(cancel <-chan struct{}, bytes int64) bool {
 		p.serve(false)
 		return false
 	}
+}
+
+// GrowInTurn is Grow for one of a session's sockets. They queue one at a time, so that a session with many delays the
+// others no more than a session with one. The pool must not be nil.
+func (l *Lease) GrowInTurn(cancel <-chan struct{}, session string, bytes int64) bool {
+	p, done := l.pool, make(chan struct{})
+	p.mu.Lock()
+	earlier := p.lastInTurn[session]
+	p.lastInTurn[session] = done
+	p.mu.Unlock()
+	defer func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.lastInTurn[session] == done {
+			delete(p.lastInTurn, session)
+		}
+		close(done)
+	}()
+	if earlier != nil {
+		select {
+		case <-earlier:
+		case <-cancel:
+			return false
+		}
+	}
+	return l.Grow(cancel, bytes)
 }
 
 // Set records, without waiting, the size of complete messages. Up to FreeBytes count as nothing.

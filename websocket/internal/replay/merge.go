@@ -104,6 +104,16 @@ func (m *Merge) Bytes() int { return m.bytes }
 // Discard frees the buffered entries of a client that has left. The caller must not call Next afterwards.
 func (m *Merge) Discard() { m.entries, m.bytes = nil, 0 }
 
+// Rewind frees the buffered entries, which a later request reads again. It reports whether there were any to free.
+func (m *Merge) Rewind() bool {
+	if len(m.entries) == 0 || m.entries[0].Cursor.Epoch != m.tail.Epoch { // the store no longer has an earlier epoch
+		return false
+	}
+	m.tail.Seq = m.entries[0].Cursor.Seq - 1
+	m.Discard()
+	return true
+}
+
 // Notices returns how many notices are waiting.
 func (m *Merge) Notices() int { return len(m.notices) }
 

@@ -32,7 +32,9 @@ type client struct {
 	writing     int           // the size of the payload that is being written
 	noticeBytes int           // the payloads among the notices, which only the bypass sends
 	largePages  bool          // the next page of the transcript is likely to be large
-	unconfirmed []string      // the IDs whose maybe_executed was written
+	entryBytes  int           // the mean size of the last page's entries, or 0
+	stall       stallWatch
+	unconfirmed []string // the IDs whose maybe_executed was written
 	draining    bool
 	left        bool // the session continues without its client
 }

@@ -9,6 +9,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
+// contendedPageBytes is about the size of a page of large entries while memory is short. The smaller the pages are, the
+// more clients can show at once whether they read.
+const contendedPageBytes = 64 << 10
+
 // Notify queues an unrecorded message.
 func (c *client) Notify(e protocol.Envelope) {
 	if e.Type == protocol.TypeError {
@@ -34,6 +38,7 @@ func (c *client) ReportMaybeExecuted(commands ...transcript.Command) {
 func (c *client) Publish(bounds transcript.Bounds, entries []transcript.Entry) {
 	if !c.left {
 		c.dropOnGap(c.merge.Live(bounds, entries))
+		c.watchStall()
 	}
 }
 
@@ -93,27 +98,40 @@ func (c *client) deliver() bool {
 		c.confirmReports()
 		return c.catchUp()
 	}
-	var err error
-	position := e.StreamID
-	e.StreamID = c.merge.StreamID(position)
-	c.writing = len(e.Payload)
-	if _, unrecorded := SpanOf(position); unrecorded {
-		c.noticeBytes -= c.writing
-	}
-	if c.merge.Ready() {
-		c.mon.Unlocked(func() { err = c.conn.SendMore(&e) })
-	} else {
-		c.mon.Unlocked(func() { err = c.conn.Send(&e) })
-	}
-	c.writing = 0
+	position, size := e.StreamID, len(e.Payload)
+	err := c.send(&e)
 	switch {
 	case err != nil: // the reader takes what the client sent before, and then ends the session
 	case e.MovesCursor():
-		c.backlog.Deliver(position, len(e.Payload))
+		c.backlog.Deliver(position, size)
 	case e.Reason == protocol.ReasonMaybeExecuted && !c.bypass.Active():
 		c.unconfirmed = append(c.unconfirmed, e.MessageID)
 	}
 	return err == nil
+}
+
+// send writes a message of the merge. It blocks.
+func (c *client) send(e *protocol.Envelope) (err error) {
+	position := e.StreamID
+	e.StreamID = c.merge.StreamID(position)
+	c.writing = len(e.Payload)
+	_, unrecorded := SpanOf(position)
+	if unrecorded {
+		c.noticeBytes -= c.writing
+	}
+	switch {
+	case c.writing > budget.FreeBytes && !unrecorded:
+		err = c.sendLarge(e, position)
+	case c.merge.Ready():
+		c.beginWrite()
+		c.mon.Unlocked(func() { err = c.conn.SendMore(e) })
+	default:
+		c.beginWrite()
+		c.mon.Unlocked(func() { err = c.conn.Send(e) })
+	}
+	c.writing = 0
+	c.stall.sending = false
+	return err
 }
 
 // catchUp reads from the store what the merge is missing. It reports whether there may be more to deliver.
@@ -122,7 +140,11 @@ func (c *client) catchUp() bool {
 	if !needed || c.recorder.Stopped() {
 		return false
 	}
-	if c.largePages {
+	limit, reserves := c.ReadBatch, c.largePages
+	if reserves && c.entryBytes > 0 && c.EventMemory.Contended() {
+		limit = min(limit, 1+contendedPageBytes/c.entryBytes)
+	}
+	if reserves {
 		release := c.recorder.ReservePage(c.EventMemory)
 		defer release()
 	}
@@ -130,7 +152,7 @@ func (c *client) catchUp() bool {
 	if c.merge.Replaying() {
 		g = c.Replays
 	}
-	page, err := c.readPage(g, request.After, c.ReadBatch)
+	page, err := c.readPage(g, request.After, limit)
 	if c.bypass.Active() {
 		return true
 	}
@@ -141,7 +163,13 @@ func (c *client) catchUp() bool {
 	if c.tracker.EndIfReplaced(page.Connections) {
 		return false
 	}
-	c.largePages = sizeOf(page.Entries) > budget.FreeBytes
+	size := sizeOf(page.Entries)
+	c.largePages = size > budget.FreeBytes
+	c.entryBytes = size / max(len(page.Entries), 1)
+	if c.largePages && !reserves && c.EventMemory.Contended() { // the next step waits for memory, and reads it again
+		c.merge.Wake()
+		return true
+	}
 	if !c.left {
 		c.dropOnGap(c.merge.Page(request, page))
 	}

@@ -95,7 +95,8 @@ func (r *recorder) Account() {
 func (r *recorder) ReservePage(pool *budget.Pool) (release func()) {
 	lease := pool.Lease()
 	if pool != nil {
-		r.mon.Unlocked(func() { lease.Grow(r.life.Storing.Done(), transcript.PageBytes) }) // if it is canceled, so is the read
+		// If the wait is canceled, so is the read.
+		r.mon.Unlocked(func() { lease.GrowInTurn(r.life.Storing.Done(), r.id, transcript.PageBytes) })
 	}
 	return func() {
 		r.Account()

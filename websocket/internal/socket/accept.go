@@ -25,6 +25,7 @@ func Accept(w http.ResponseWriter, r *http.Request, o Options) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.compresses = w.Header().Get("Sec-WebSocket-Extensions") != ""
 	return c.attach(ws, u.stream), nil
 }
 

@@ -61,10 +61,12 @@ type Conn struct {
 	memory   *budget.Pool
 	lease    budget.Lease  // of the message that is being read
 	closed   chan struct{} // closed by Abort
+	pipeTo   *Conn         // see PipeLargeTo
 	masks    bool          // this end is the client
 	writer   chan struct{} // a one-slot semaphore that keeps pongs out of a message
 
 	heartbeats, parts bool // see Options
+	compresses        bool // an accepted client has agreed to compression
 
 	pongMu sync.Mutex
 	pongs  []byte // frames that wait for writer
@@ -76,6 +78,7 @@ type Conn struct {
 	missed          atomic.Int32 // pings without a pong since the peer was last heard
 	received        atomic.Int64 // messages since the last ping
 	paused, aborted atomic.Bool
+	closing         atomic.Bool // Close was called
 	inMessage       atomic.Bool // Write is running
 	traffic         int64       // stream.traffic at the last keepAlive, which owns it
 }
@@ -176,22 +179,29 @@ func (c *Conn) SendMore(e *protocol.Envelope) error {
 
 // Write writes one message. After an error the peer has not received all of it.
 func (c *Conn) Write(kind websocket.MessageType, data []byte) error {
-	c.stall.Reset(writeStallTime)
-	c.inMessage.Store(true)
-	c.writer <- struct{}{}
-	defer func() {
-		<-c.writer
-		c.inMessage.Store(false)
-		c.stall.Stop()
-	}()
+	c.beginMessage()
+	defer c.endMessage()
 	if c.parts && len(data) > partBytes {
 		return c.writeParts(data)
 	}
 	return c.ws.Write(context.Background(), kind, data)
 }
 
+func (c *Conn) beginMessage() {
+	c.stall.Reset(writeStallTime)
+	c.inMessage.Store(true)
+	c.writer <- struct{}{}
+}
+
+func (c *Conn) endMessage() {
+	<-c.writer
+	c.inMessage.Store(false)
+	c.stall.Stop()
+}
+
 // Close performs the closing handshake, which takes at most 10 s, and discards the messages that arrive meanwhile.
 func (c *Conn) Close(code websocket.StatusCode, reason string) {
+	c.closing.Store(true)
 	_ = c.ws.Close(code, reason) // the connection is closed whether or not the peer answers
 	c.Abort()
 }

@@ -41,17 +41,25 @@ func (c *Conn) sendHeartbeat() {
 	}
 }
 
-// writeParts writes text as several messages, each of which is valid UTF-8. The caller holds c.writer.
+// writeParts writes text as several messages. The caller holds c.writer.
 func (c *Conn) writeParts(text []byte) error {
+	corked := c.stream.corked.Load()
+	return eachPart(text, func(part []byte) error {
+		c.stream.corked.Store(corked || part[0] == morePartsPrefix)
+		return c.ws.Write(context.Background(), websocket.MessageText, part)
+	})
+}
+
+// eachPart splits text into parts that are valid UTF-8, and adds their prefixes. use must not retain a part.
+func eachPart(text []byte, use func(part []byte) error) error {
 	b := buffers.Get().(*bytes.Buffer)
 	defer recycle(b)
 	write := func(prefix byte, part []byte) error {
 		b.Reset()
 		b.WriteByte(prefix)
 		b.Write(part)
-		return c.ws.Write(context.Background(), websocket.MessageText, b.Bytes())
+		return use(b.Bytes())
 	}
-	corked := c.stream.corked.Swap(true)
 	for len(text) > partBytes {
 		end := partBytes
 		for end > partBytes-utf8.UTFMax && !utf8.RuneStart(text[end]) {
@@ -62,6 +70,5 @@ func (c *Conn) writeParts(text []byte) error {
 		}
 		text = text[end:]
 	}
-	c.stream.corked.Store(corked)
 	return write(lastPartPrefix, text)
 }

@@ -28,7 +28,15 @@ func (c *Conn) Read(beforeLarge func(), use func(kind websocket.MessageType, dat
 	}
 	b := buffers.Get().(*bytes.Buffer)
 	defer recycle(b)
+	pipedSize := 0
+	if c.pipeTo != nil { // the library reads less than FreeBytes ahead, so the latest frame is that of a large message
+		pipedSize = c.stream.frames.size
+	}
 	data, complete, err := readStart(r, b)
+	if err == nil && !complete && pipedSize > 0 {
+		c.missed.Store(0)
+		return c.pipe(io.MultiReader(bytes.NewReader(data), r), pipedSize)
+	}
 	if err == nil && IsLarge(data) && beforeLarge != nil {
 		beforeLarge()
 	}

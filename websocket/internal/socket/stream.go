@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/unsent"
 )
@@ -14,7 +15,12 @@ const (
 	maxHeldBytes = 32 << 10
 	// maxUnsentBytes bounds the unsent data in the kernel.
 	maxUnsentBytes = 32 << 10
+	// controlWait is how long a control frame waits for a write. The library ends the connection after 5 s.
+	controlWait = 4 * time.Second
 )
+
+// controlBit is set in the first byte of a control frame.
+const controlBit = 0x08
 
 // stream is the transport under a connection. The library serializes its reads.
 type stream struct {
@@ -23,6 +29,8 @@ type stream struct {
 	raw net.Conn
 	// early was read together with the handshake's response.
 	early []byte
+	// frames, if not nil, scans what is read.
+	frames *frameScanner
 	// While corked is set, frames are held and go out with a later write, which saves a system call for each.
 	corked atomic.Bool
 	held   *bytes.Buffer
@@ -44,25 +52,33 @@ func newStream(conn, raw net.Conn, early []byte) *stream {
 	return &stream{Conn: conn, raw: raw, early: early, writing: make(chan struct{}, 1)}
 }
 
-func (s *stream) Read(p []byte) (int, error) {
+func (s *stream) Read(p []byte) (n int, err error) {
 	if len(s.early) == 0 {
-		n, err := s.Conn.Read(p)
+		n, err = s.Conn.Read(p)
 		s.traffic.Add(int64(n))
-		return n, err
+	} else {
+		n = copy(p, s.early)
+		s.early = s.early[n:]
 	}
-	n := copy(p, s.early)
-	s.early = s.early[n:]
-	return n, nil
+	if s.frames != nil {
+		s.frames.scan(p[:n])
+	}
+	return n, err
 }
 
 func (s *stream) Write(p []byte) (int, error) {
-	s.writing <- struct{}{}
+	select {
+	case s.writing <- struct{}{}:
+	default: // only a control frame overlaps another write, so p starts a frame
+		if !s.awaitWriting(p) {
+			return len(p), nil
+		}
+	}
 	defer func() { <-s.writing }()
 	if s.closeSent.Load() {
 		return len(p), nil
 	}
 	// A control frame starts a write, and must not wait. If the byte is payload instead, an early flush does no harm.
-	const controlBit = 0x08
 	corked := s.corked.Load() && len(p) > 0 && p[0]&controlBit == 0
 	if s.held == nil {
 		if !corked {
@@ -74,13 +90,37 @@ func (s *stream) Write(p []byte) (int, error) {
 	if corked && s.held.Len() < maxHeldBytes {
 		return len(p), nil
 	}
-	held := s.held
-	s.held = nil
-	defer recycle(held)
-	if _, err := s.send(held.Bytes()); err != nil {
+	if err := s.flush(); err != nil {
 		return 0, err
 	}
 	return len(p), nil
+}
+
+// awaitWriting takes s.writing. It gives up on a control frame after controlWait, which is then dropped: a ping counts
+// as missed, and a peer that takes no data would not get a close frame.
+func (s *stream) awaitWriting(p []byte) bool {
+	var expired <-chan time.Time
+	if len(p) > 0 && p[0]&controlBit != 0 {
+		expired = time.After(controlWait)
+	}
+	select {
+	case s.writing <- struct{}{}:
+		return true
+	case <-expired:
+		return false
+	}
+}
+
+// flush sends the held frames. The caller holds s.writing.
+func (s *stream) flush() error {
+	held := s.held
+	if held == nil {
+		return nil
+	}
+	s.held = nil
+	defer recycle(held)
+	_, err := s.send(held.Bytes())
+	return err
 }
 
 // send writes p in chunks, and reports the progress.
