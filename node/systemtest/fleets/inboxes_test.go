@@ -125,9 +125,9 @@ func (w *world) auditInboxes() {
 // recordLost records the inboxes' messages among those of valkey.messages. Only these may be missing afterwards.
 func (w *world) recordLost(messages string) {
 	for k := range w.inboxKeys() {
-		stream := transcript.KeyOf(w.newTask(k).inboxName()).String() + " "
+		stream := transcript.KeyOf(w.newTask(k).inboxName()).String() // an encrypted one's name has a suffix
 		for line := range strings.Lines(messages) {
-			if _, id, found := strings.Cut(line, stream); found {
+			if name, id, _ := strings.Cut(line, " "); strings.Contains(name, stream) {
 				w.record(event{kind: inLostStore, key: k, at: w.now(), id: strings.TrimSpace(id)})
 			}
 		}

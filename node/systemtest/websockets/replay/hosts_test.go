@@ -41,6 +41,21 @@ func TestHostsStayApartAfterAPartition(t *testing.T) {
 	})
 }
 
+func TestHostsStayApartIfANodeStopsAfterAPartition(t *testing.T) {
+	for stops := range 2 {
+		run(t, func(w *world) {
+			nodes := w.clusterOf(w.chatSite(inboxes), "a", "b")
+			w.Net.Cut(nodes[0].Machine, nodes[1].Machine)
+			w.appendText(nodes[0], adasChat+"&host=one.test", "1")
+			w.appendText(nodes[1], adasChat+"&host=two.test", "2")
+			w.Net.Heal(nodes[0].Machine, nodes[1].Machine)
+			nodes[stops].Stop()
+			w.open(nodes[1-stops], adaAt("one.test")).expect("1", "connected")
+			w.open(nodes[1-stops], adaAt("two.test")).expect("2", "connected")
+		})
+	}
+}
+
 func TestDeletionOfAUserNeedsOneOfSeveralHosts(t *testing.T) {
 	run(t, func(w *world) {
 		n := w.Node("a", w.chatSite(inboxes))

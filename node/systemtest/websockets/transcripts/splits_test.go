@@ -55,6 +55,37 @@ func TestNodeThatStopsAfterAPartitionHandsOffTheMessagesOfBothSides(t *testing.T
 	}
 }
 
+func TestNodesThatStopTogetherMergeThreeTranscripts(t *testing.T) {
+	run(t, func(_ *testing.T, w *world) {
+		nodes := w.cluster("static", "", "a", "b", "c")
+		var sessions []string
+		for i := range 20 {
+			sessions = append(sessions, fmt.Sprint("s", i))
+		}
+		eachPair := func(do func(a, b *nodetest.Machine)) {
+			for i, n := range nodes {
+				do(n.Machine, nodes[(i+1)%3].Machine)
+			}
+		}
+		eachPair(w.Net.Cut)
+		for round := range nodes {
+			for i, session := range sessions { // each node has the last of some sessions
+				n := nodes[(i+round)%3]
+				w.append(n, session, n.Name, http.StatusCreated)
+			}
+			time.Sleep(time.Second)
+		}
+		eachPair(w.Net.Heal)
+		began := time.Now()
+		nodes[0].Leave()
+		nodes[1].Stop()
+		nodes[0].Left(began)
+		for _, session := range sessions {
+			w.expectMessages(nodes[2], session, []string{"a", "b", "c"})
+		}
+	})
+}
+
 // At this latency, copying one side takes many times as long as a pass may.
 func TestDrainAfterAPartitionCopiesLongTranscripts(t *testing.T) {
 	run(t, func(t *testing.T, w *world) {
