@@ -106,8 +106,9 @@ func (w *SessionWaits) Run(ctx context.Context) {
 		if !ctxtime.Sleep(ctx, trialInterval) {
 			return
 		}
-		slices.SortFunc(retries, func(a, b store.Due) int { return bytes.Compare(a.ID[:], b.ID[:]) }) // oldest job first
-		_ = w.retry(ctx, retries)                                                                     // after an error, they keep their own retries
+		// The oldest job goes first. After an error, the deliveries keep their own retries.
+		slices.SortFunc(retries, func(a, b store.Due) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+		_ = w.retry(ctx, retries)
 	}
 }
 

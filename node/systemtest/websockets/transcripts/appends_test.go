@@ -179,7 +179,7 @@ func TestDeliveriesResumeWhenTheirNodeIsGivenUp(t *testing.T) {
 		w.append(nodes[0], session, "2", http.StatusServiceUnavailable)
 		givenUp := time.Now().Add(transcriptmove.AbsenceLimit)
 		time.Sleep(30 * time.Second)
-		waiting := w.submitMany(nodes[0], session, 10)
+		waiting := w.submitMany(nodes[0], session, 40)
 		time.Sleep(time.Until(givenUp) - 5*time.Second)
 		w.attemptsOf(nodes[0], waiting, "pending")
 		time.Sleep(10 * time.Second)
