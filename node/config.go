@@ -127,6 +127,8 @@ type Config struct {
 	resultMaxSet, remoteResultMaxSet bool `env:"-"`
 	// storeRetrySet does the same for WebSocket.StoreRetrySeconds.
 	storeRetrySet bool `env:"-"`
+	// streamTTLSet, streamEventsSet and streamBytesSet do the same for the three limits of a transcript.
+	streamTTLSet, streamEventsSet, streamBytesSet bool `env:"-"`
 	// connectRateSet does the same for WebSocket.ConnectRPS.
 	connectRateSet bool `env:"-"`
 	// sslCertFile and sslCertDir are SSL_CERT_FILE and SSL_CERT_DIR, which Go defines.

@@ -18,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/registry"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
 // The values that follow from the settings of optional features.
@@ -201,6 +202,19 @@ func (c *Config) keyRetention() time.Duration { return max(c.CompletedTTL(), c.h
 func (c *Config) transcriptsInValkey() bool {
 	_, err := c.Valkey.problem()
 	return c.WebSocket.Enabled && (c.WebSocket.Store == "valkey" || c.WebSocket.Store == "auto" && c.Valkey.URL != "" && err == nil)
+}
+
+// transcriptRetention returns the limits of a transcript. A chat exceeds those that the operator has not set.
+func (c *Config) transcriptRetention() transcript.Retention {
+	const defaultTTL, defaultEvents, defaultBytes, chatTTL = 24 * time.Hour, 10_000, 64 << 20, 30 * 24 * time.Hour
+	ws := c.WebSocket
+	r := transcript.Retention{MaxEntries: ws.StreamMaxEvents, MaxBytes: ws.StreamMaxBytes, TTL: seconds(ws.StreamTTLSeconds)}
+	r.Chats.AnyNumber = !c.streamEventsSet && r.MaxEntries == defaultEvents
+	r.Chats.AnySize = !c.streamBytesSet && r.MaxBytes == defaultBytes
+	if !c.streamTTLSet && r.TTL == defaultTTL {
+		r.Chats.TTL = chatTTL
+	}
+	return r
 }
 
 // holdGrace returns websocket.Config.HoldGrace, which is 0 unless the environment or the program has set WebSocket.HoldSeconds.

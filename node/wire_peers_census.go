@@ -91,6 +91,10 @@ func (w *peerWiring) addCensus(context.Context) error {
 		e := *self.Load()
 		e.Jobs = max(w.jobs.backlog()-w.jobs.records.OpenRequests(), 0) + w.heldJobs() // a web request ends with its node
 		e.Leaving = w.draining.Load() || w.inDrainedRegion() && e.Jobs == 0
+		e.TranscriptStore = census.NotOnDisk
+		if w.sockets.usesDisk() {
+			e.TranscriptStore = census.OnDisk
+		}
 		if e.Uncopied = e.Jobs; w.storage.replicator != nil {
 			e.Uncopied = min(w.storage.replicator.Status().JobsWithoutCopy, e.Jobs)
 		}

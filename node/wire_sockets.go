@@ -3,17 +3,11 @@ package node
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/disk/backup"
-	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
-	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/transcripts"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle"
@@ -24,18 +18,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
-	"github.com/aquifer-fleet/aquifer/websocket/transcript"
-	"github.com/aquifer-fleet/aquifer/websocket/transcript/pebblelog"
-	"github.com/aquifer-fleet/aquifer/websocket/transcript/valkeylog"
 )
 
 const (
-	// transcriptDir is on the volume of DB_PATH (see dataPath). The job store ignores it.
-	transcriptDir = "websocket"
-	// transcriptTimeout limits one call to Valkey. A session repeats the call until its own timeout.
-	transcriptTimeout = 2 * time.Second
-	// transcriptDiskDivisor limits one transcript to an eighth of the half of AQUIFER_DB_MAX_BYTES that all may take.
-	transcriptDiskDivisor = 16
 	// maxDefaultSessions is the most client sockets unless AQUIFER_WS_MAX_CLIENT_CONNECTIONS is set.
 	maxDefaultSessions = 10_000
 	// siteMessageBytes is twice what the usual WebSocket servers accept. The node holds a message whole, so it may take at most
@@ -52,6 +37,12 @@ type socketParts struct {
 	transcriptsUntil atomic.Int64
 	// checkTranscripts sets transcriptsUntil while their store is open. It is nil if there can be none.
 	checkTranscripts func()
+	transcripts      *sockets.Store // nil without WebSockets
+}
+
+// usesDisk reports whether the node may have transcripts on its disk.
+func (p *socketParts) usesDisk() bool {
+	return p.transcripts != nil && (p.transcripts.Disk != nil || p.transcripts.Migration.Active())
 }
 
 type socketWiring struct {
@@ -74,7 +65,8 @@ func (w *socketWiring) build(context.Context) error {
 		w.register(feature{Name: "transcripts", Routes: new(transcripts.Reader).Routes()}) // they respond with 404
 		return nil
 	}
-	s := &sockets.Store{Gate: w.storage.gate}
+	s := &sockets.Store{Gate: w.storage.gate, SetLimit: max(w.dbLimit(), 0), Space: w.diskSpace}
+	w.transcripts = s
 	recorded, err := w.addTranscriptStore(s)
 	if err != nil {
 		return err
@@ -103,12 +95,15 @@ func (w *socketWiring) build(context.Context) error {
 		cfg.SessionContext = w.models.confineSessions(c.DefaultUpstream)
 	}
 	server := websocket.New(cfg)
+	if s.Migration != nil {
+		s.Migration.Merge = server.CopyAppended
+	}
 	if moves != nil {
 		w.addSessionMoves(moves, server)
 	}
 	w.addTranscriptRoutes(recorded, s.Disk != nil, server)
 	w.limits.answers = func(host, member string, since time.Time) int { return w.answersOf(server, host, member, since) }
-	w.siteSessions = w.siteSessionLimits(s, server)
+	w.siteSessions = w.siteSessionLimits()
 	w.register(feature{
 		Name:      "websocket",
 		Configure: func(c *api.Config) { c.WebSocket, c.CheckSession = server, w.checkSession },
@@ -121,49 +116,6 @@ func (w *socketWiring) build(context.Context) error {
 	return nil
 }
 
-// addTranscriptStore registers the store of transcripts, and puts it into s.
-func (w *socketWiring) addTranscriptStore(s *sockets.Store) (transcript.Store, error) {
-	c := w.cfg.WebSocket
-	retention := transcript.Retention{MaxEntries: c.StreamMaxEvents, MaxBytes: c.StreamMaxBytes, TTL: seconds(c.StreamTTLSeconds)}
-	if !w.cfg.transcriptsInValkey() {
-		if share := w.dbLimit() / transcriptDiskDivisor; share > 0 {
-			retention.MaxBytes = min(cmp.Or(retention.MaxBytes, share), share)
-		}
-		s.Disk = pebblelog.New(pebblelog.Config{
-			Dir: w.dataPath(transcriptDir), FS: w.deps.FS, Retention: retention, Logger: w.deps.Logger,
-			Full: func() bool { return s.CheckDisk() != nil },
-		})
-		checkpoint := func(ctx context.Context, dir string) error {
-			return s.Disk.Checkpoint(ctx, w.deps.FS.PathJoin(dir, backup.Transcripts))
-		}
-		w.register(feature{Name: "transcript store", Run: s.Disk.Run, Usage: s.Disk.Usage, Backup: checkpoint})
-		return s.Disk, nil
-	}
-	conn, err := link.New(link.Config{
-		Target: w.valkeyTarget(w.cfg.Valkey.URL), Timeout: transcriptTimeout, Logger: w.deps.Logger,
-	})
-	if err != nil {
-		return nil, fmt.Errorf("AQUIFER_VALKEY_URL: %w", err)
-	}
-	s.Valkey = valkeylog.New(valkeylog.Config{
-		Link: conn, Prefix: c.StreamPrefix, Retention: retention, Shards: c.ReaderShards, Logger: w.deps.Logger,
-		Keys: strings.Join(w.cfg.Replication.Keys, ","),
-	})
-	distance := &sockets.Distance{HasSite: w.hasReplayRoute, Region: w.cfg.Regions.Self, Logger: w.deps.Logger}
-	distance.Ping = func(ctx context.Context) error {
-		_, err := link.Do(ctx, conn, link.FirstToRespond)
-		return err
-	}
-	w.register(feature{Name: "transcript store", Diagnose: distance.Diagnose, Run: func(ctx context.Context) error {
-		defer conn.Close()
-		var measuring sync.WaitGroup
-		defer measuring.Wait()
-		measuring.Go(func() { distance.Run(ctx) })
-		return s.Valkey.Run(ctx)
-	}})
-	return s.Valkey, nil
-}
-
 func (w *socketWiring) hasReplayRoute() bool {
 	for _, route := range w.via.Load().Routes() {
 		if route.Replay {
@@ -174,34 +126,14 @@ func (w *socketWiring) hasReplayRoute() bool {
 }
 
 // siteSessionLimits returns the limits of the sessions of routes with replay.
-func (w *socketWiring) siteSessionLimits(s *sockets.Store, server *websocket.Server) *sitesession.Limits {
-	var warnings ratelog.Limiter
-	timeout := seconds(w.cfg.WebSocket.StoreRetrySeconds)
-	ledger := &sitesession.Ledger{
-		Quota: func() int64 {
-			ctx, cancel := context.WithTimeout(w.transport.attempts, timeout)
-			defer cancel()
-			return s.VisitorQuota(ctx, 1+len(w.peers.otherMembers().PeerIDs()))
-		},
-		Delete: func(session string) {
-			ctx, cancel := context.WithTimeout(w.transport.attempts, timeout)
-			defer cancel()
-			found, _ := server.DeleteTranscript(ctx, transcript.KeyOf(session)) // after an error it expires
-			if !found {
-				return
-			}
-			if _, ok := warnings.Allow(time.Minute); ok {
-				w.deps.Logger.Warn("deleted the oldest websocket transcripts of a visitor who has a quarter of their room")
-			}
-		},
-	}
+func (w *socketWiring) siteSessionLimits() *sitesession.Limits {
 	inMemory := cmp.Or(w.memoryLimit()/siteMessageDivisor, siteMessageBytes)
-	return &sitesession.Limits{MaxMessageBytes: max(w.cfg.WebSocket.MaxMessageBytes, min(siteMessageBytes, inMemory)), Transcripts: ledger}
+	return &sitesession.Limits{MaxMessageBytes: max(w.cfg.WebSocket.MaxMessageBytes, min(siteMessageBytes, inMemory))}
 }
 
 // newSessionService returns the service that finds and moves transcripts. It is nil if no other store can have any.
 func (w *socketWiring) newSessionService(s *sockets.Store) (*sessions.Service, *websocket.Cluster) {
-	if w.peers.failover == nil && (s.Disk == nil || w.peers.cluster == nil) {
+	if w.peers.failover == nil && w.peers.cluster == nil {
 		return nil, nil
 	}
 	c := sessions.Config{
@@ -218,6 +150,10 @@ func (w *socketWiring) newSessionService(s *sockets.Store) (*sessions.Service, *
 		c.Finder = s.Valkey.Finder()
 		c.Catalog = s.Valkey
 		c.Enroll = s.Valkey.Enroll
+		c.OnDisks, c.Migrating = w.othersWithDisks, s.Migration.Active
+	}
+	if s.Migration != nil {
+		c.Finder = s.Migration.Finder()
 	}
 	var dial websocket.DialFunc
 	if w.peers.failover != nil {
@@ -254,6 +190,9 @@ func (w *socketWiring) drainSessions(server *websocket.Server, moves *sessions.S
 	return func(ctx context.Context) func() {
 		deadline, _ := ctx.Deadline()
 		closed := server.Shutdown(sockets.ShutdownTimes(seconds(w.cfg.WebSocket.DrainGraceSeconds), max(time.Until(deadline), 0)))
+		if s.Migration.Active() {
+			w.transcriptsUntil.Store(math.MaxInt64)
+		}
 		if moves == nil || s.Disk == nil {
 			return func() { <-closed }
 		}
@@ -262,7 +201,7 @@ func (w *socketWiring) drainSessions(server *websocket.Server, moves *sessions.S
 			case <-closed:
 				ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), census.InventoryTimeout)
 				defer cancel()
-				w.transcriptsUntil.Store(s.LastExpiry(ctx, census.TTL))
+				w.transcriptsUntil.Store(sockets.LastExpiry(ctx, s.Disk, max(s.Disk.TTL(), census.TTL)))
 			default:
 				w.transcriptsUntil.Store(math.MaxInt64)
 			}

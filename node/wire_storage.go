@@ -132,7 +132,7 @@ func (w *storageWiring) addTokenRecord(ctx context.Context) error {
 func (w *storageWiring) addGate() {
 	history := w.newHistory()
 	sampler := admit.NewSampler(admit.Sources{
-		History: history.Bytes,
+		History: func() int64 { return history.Bytes() + w.spareBytes() },
 		Memory:  func() int64 { return admit.NeededMemory() + w.usage().Memory },
 		Usage:   func() (int64, time.Duration) { u := w.usage(); return u.Bytes, u.DiskLag },
 		Space:   w.storeSpace,
@@ -216,6 +216,16 @@ func (w *storageWiring) usage() store.Usage {
 		}
 	}
 	return u
+}
+
+// spareBytes returns the disk space that features give up when jobs need it.
+func (w *storageWiring) spareBytes() (total int64) {
+	for _, f := range w.features {
+		if f.Spare != nil {
+			total += f.Spare()
+		}
+	}
+	return total
 }
 
 // addReplication replaces the node's store with one that copies its jobs to Valkey. It must come before any part that writes jobs.

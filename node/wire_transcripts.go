@@ -32,6 +32,13 @@ func (w *socketWiring) addTranscriptRoutes(s transcript.Store, onDisk bool, serv
 	if w.peers.cluster != nil && onDisk {
 		reader.Peers, reader.SelfID = w.peers.cluster, w.cfg.Cluster.SelfID
 	}
+	if !onDisk {
+		reader.Migrating = w.transcripts.Migration.Active
+		reader.MembersWithDisks = func() []string {
+			members, _ := w.othersWithDisks()
+			return members
+		}
+	}
 	w.register(feature{Name: "transcripts", Routes: reader.Routes()})
 	waits := webhook.NewSessionWaits(w.jobs.scheduler.RetryEarly)
 	w.register(feature{Name: "session deliveries", Run: func(ctx context.Context) error {

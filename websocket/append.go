@@ -75,7 +75,11 @@ func (s *Server) Apply(ctx context.Context, c Change) (Applied, error) {
 // ApplyHere makes a change in this server's store.
 func (s *Server) ApplyHere(ctx context.Context, c Change) (done Applied, _ error) {
 	if c.Writes() && s.cfg.Admit != nil {
-		if done.Overload = s.cfg.Admit(); done.Overload != nil {
+		done.Overload = s.cfg.Admit()
+		if done.Overload.lacksRoom() && c.MessageID == "" && !c.Starts { // a host's claim precedes its first read
+			done.Overload = nil
+		}
+		if done.Overload != nil {
 			return done, nil //nolint:nilerr // the limit travels to the caller's node in done
 		}
 	}
@@ -139,7 +143,10 @@ func (s *Server) append(ctx context.Context, c Change) (Applied, error) {
 		Direction: transcript.FromBackend, Type: protocol.TypeEvent, MessageID: c.MessageID, Payload: c.Payload,
 		RecordedAt: time.Now().UnixMilli(),
 	}
-	b := transcript.Batch{Entries: []transcript.Entry{event}, Unique: true, KeepUntil: c.KeepUntil}
+	b := transcript.Batch{
+		Entries: []transcript.Entry{event}, Unique: true, KeepUntil: c.KeepUntil, Chat: true,
+		Tenant: transcript.TenantOf(c.Session, ""),
+	}
 	receipt, err := s.shared.Append(ctx, c.Session, b)
 	if err != nil {
 		return Applied{}, err

@@ -55,6 +55,9 @@ func (s *Server) handshake(w http.ResponseWriter, r *http.Request) *rejection {
 	if s.cfg.Admit != nil {
 		overload = s.cfg.Admit()
 	}
+	if overload.lacksRoom() && q.readsHistory() {
+		overload = nil
+	}
 	if overload != nil && !overload.concernsDisk() {
 		return overloaded(overload)
 	}

@@ -43,6 +43,12 @@ func (q request) resumes() bool { return !q.after.IsZero() || q.epoch != nil }
 // readsOnly reports whether the socket connects to no backend.
 func (q request) readsOnly() bool { return q.inbox || q.window.until != nil }
 
+// readsHistory reports whether the socket is of use without room for new entries. A page's named session then goes on
+// unrecorded.
+func (q request) readsHistory() bool {
+	return q.readsOnly() || (q.site != nil && q.site.named && q.relay)
+}
+
 func isUpgrade(r *http.Request) bool {
 	return r.Method == http.MethodGet &&
 		httpguts.HeaderValuesContainsToken(r.Header["Connection"], "upgrade") &&

@@ -1,6 +1,7 @@
 package websocket
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,16 +75,18 @@ func parseSiteParams(params url.Values, site *sitesession.Site) (_ *siteRequest,
 func (s *Server) target(r *http.Request, q request) session.Target {
 	t := session.Target{URL: q.upstream.String(), Host: q.upstream.Host, Raw: q.raw, Subprotocols: q.subprotocols}
 	if q.site == nil {
+		t.Tenant = transcript.TenantOf(q.session, "")
 		t.Header = forwardedHeader(r.Header)
 		t.Header.Set(protocol.HeaderSessionID, q.session)
 		t.Owner = ownerOf(q, t.Header)
 		t.Default = s.isDefault(q.upstream)
 		return t
 	}
+	t.Tenant = transcript.TenantOf(q.session, cmp.Or(q.site.Login.User, q.site.Visitor))
 	dialer := &socket.Dialer{Options: s.shared.Dialer.Options, DialContext: q.site.Dial, Raw: true, Subprotocols: q.subprotocols}
 	dialer.MaxMessageBytes, dialer.PingInterval = q.site.MaxMessageBytes, noPings
 	t.Site = session.Site{
-		Dialer: dialer, Visitor: q.site.Visitor, Transcripts: q.site.Transcripts, LoginEnded: q.site.LoginEnded,
+		Dialer: dialer, Visitor: q.site.Visitor, LoginEnded: q.site.LoginEnded,
 		Named: q.site.named, OneConnection: q.site.oneConnection && !q.readsOnly(), Commands: q.site.commands,
 		Confirms: q.site.confirms && !q.resumes(), URL: q.site.Target, Host: q.site.HostName,
 	}
@@ -96,9 +99,6 @@ func (s *Server) target(r *http.Request, q request) session.Target {
 func (s *Server) openSite(w http.ResponseWriter, r *http.Request, q *request, sess *session.Session) (transcript.State, *rejection, error) {
 	bounds, err := s.bounds(r.Context(), *q)
 	exists := bounds.Epoch != 0
-	if err == nil && bounds.Newest == 0 && (exists || q.inbox) && q.site.Transcripts != nil {
-		q.site.Transcripts.Add(q.site.Visitor, q.session, sitesession.Growth{})
-	}
 	joined := q.inbox
 	mayStore := exists || q.site.HasLogin && !q.resumes()
 	if err == nil && q.site.Login.Path != "" && mayStore && !q.inbox {

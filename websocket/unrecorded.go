@@ -45,7 +45,12 @@ func (u *unmarkedSpans) full() bool {
 
 // concernsDisk reports whether there is an overload that an unrecorded socket does not add to.
 func (o *OverloadError) concernsDisk() bool {
-	return o != nil && (o.Reason == "db_size" || o.Reason == "disk_full" || o.Reason == "disk_stalled")
+	return o.lacksRoom() || (o != nil && o.Reason == "disk_stalled")
+}
+
+// lacksRoom reports whether there is an overload that reading does not add to.
+func (o *OverloadError) lacksRoom() bool {
+	return o != nil && (o.Reason == "db_size" || o.Reason == "disk_full")
 }
 
 // mayOpenUnrecorded reports whether a handshake continues after an error of the store.

@@ -24,8 +24,8 @@
 //
 // # Shares
 //
-// One visitor may use at most 80 % of the sockets and held connections that other visitors leave free. A Ledger keeps
-// its transcripts within a quarter of the space for transcripts.
+// One visitor may use at most 80 % of the sockets and held connections that other visitors leave free. Its transcripts
+// count together when their store is short of room.
 //
 // # When a page's socket gets 1006
 //
@@ -98,7 +98,6 @@ type Site struct {
 type Limits struct {
 	// MaxMessageBytes limits a backend's message, and half of a client's envelope.
 	MaxMessageBytes int64
-	Transcripts     *Ledger
 }
 
 type siteKey struct{}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
 
@@ -17,6 +18,11 @@ type Catalog interface {
 	// The work of one call is bounded, so a short or empty page may have a successor. A page has at most limit transcripts,
 	// unless the store cannot split a small group. A transcript that exists throughout the listing appears at least once.
 	List(ctx context.Context, cursor string, limit int) (page []Summary, next string, err error)
+	// ListUser is List for the transcripts whose UserOf is user, and costs no more for those of other users. Its pages
+	// include those others until the store has indexed the transcripts of earlier releases.
+	ListUser(ctx context.Context, user, cursor string, limit int) (page []Summary, next string, err error)
+	// CountUnattributed returns about how many transcripts have no user, or 0 while ListUser lists them.
+	CountUnattributed(ctx context.Context) (int, error)
 	// Stat describes one transcript. The Bounds are zero if there is none.
 	Stat(ctx context.Context, key Key) (Summary, error)
 	// ReadKey is Store.Read for a Key.
@@ -31,6 +37,9 @@ type Key [sha256.Size]byte
 
 // KeyOf returns the key of a session.
 func KeyOf(session string) Key { return sha256.Sum256([]byte(session)) }
+
+// UserOf returns the user whom a session's ID names, or "".
+func UserOf(session string) string { return sitesession.AddressOf(session).User }
 
 // ParseKey parses the form that String returns.
 func ParseKey(text string) (Key, error) {
@@ -48,7 +57,7 @@ func (k Key) String() string { return hex.EncodeToString(k[:]) }
 type Summary struct {
 	Bounds
 	Key Key
-	// Session is the ID, which Store.Open records. So does an Append without Seen. It is empty if only v0.2.0 has opened the transcript.
+	// Session is the ID. It is empty if the store cannot decrypt it, or an earlier release has not recorded it.
 	Session string
 	// Updated is when the transcript started or last grew. It is derived from Expires and the current Retention.
 	Updated, Expires time.Time

@@ -1,8 +1,8 @@
 // Package transcript is the contract between the WebSocket proxy and the store that records its sessions.
 //
 // A transcript is an ordered log of one session's messages. Its entries are numbered without holes within an epoch, so a
-// reader can tell from the numbers alone whether it has missed one. A store keeps a bounded number of entries and drops the
-// transcript some time after its last entry.
+// reader can tell from the numbers alone whether it has missed one. A store drops the oldest entries as its Retention and its
+// room require (see MakeRoom), and the whole transcript some time after its last entry.
 //
 // A store also tracks each retained command, which is how a command reaches the backend at most once:
 //
@@ -44,6 +44,8 @@ type Store interface {
 	TTL() time.Duration
 	// Renew restarts the TTL of a session's transcript, if there is one. That keeps a connected but quiet session.
 	Renew(ctx context.Context, session string) error
+	// MarkRead records that a client has received the entries up to a position, so that its results need not be spared.
+	MarkRead(ctx context.Context, session string, upTo protocol.Cursor) error
 	// Delete removes a transcript, if there is one, as its expiry would. It works while the store is full.
 	Delete(ctx context.Context, key Key) error
 	// ShardOf returns the number of the part of the store that has a session's transcript. Parts fail separately, and
@@ -67,6 +69,16 @@ type Retention struct {
 	MaxBytes int64
 	// TTL is how long a transcript is kept after its last entry or renewal.
 	TTL time.Duration
+	// Chats relaxes these limits for a transcript in which a batch with Chat has recorded an entry.
+	Chats ChatRetention
+}
+
+// ChatRetention is how much more a store keeps of a chat while it has room. The zero value keeps no more.
+type ChatRetention struct {
+	// TTL is how long a chat is kept after its last entry, if that is longer than Retention.TTL.
+	TTL time.Duration
+	// AnyNumber lifts MaxEntries, and AnySize lifts MaxBytes.
+	AnyNumber, AnySize bool
 }
 
 // Direction says who sent a message.
@@ -107,6 +119,11 @@ func (e *Entry) Answers() [2]string {
 func (e *Entry) Appended() bool {
 	prefixed := strings.HasPrefix(e.MessageID, protocol.PrefixAppend) || strings.HasPrefix(e.MessageID, protocol.PrefixJob)
 	return e.Type == protocol.TypeEvent && e.Generation == 0 && prefixed
+}
+
+// IsResult reports whether the entry is the outcome of a job.
+func (e *Entry) IsResult() bool {
+	return e.Appended() && strings.HasPrefix(e.MessageID, protocol.PrefixJob)
 }
 
 // Envelope returns the message as it is relayed.
@@ -190,6 +207,10 @@ type Batch struct {
 	MarkLoss bool
 	// KeepUntil keeps the transcript from expiring before that Unix millisecond, if the batch records an entry.
 	KeepUntil int64
+	// Chat makes the transcript a chat, if the batch records an entry. See Retention.Chats.
+	Chat bool
+	// Tenant becomes that of the transcript, unless it has one.
+	Tenant Tenant
 }
 
 // Swap replaces a transcript's Connections. If their value is not Old, nothing of the batch is applied.
@@ -218,7 +239,8 @@ type Receipt struct {
 	Conflict bool
 	// Connections is the value after the batch.
 	Connections string
-	// MaxBytes, if not 0, is the size to which the store trims this transcript now.
+	// MaxBytes, if not 0, is the size to which the store trims this transcript now, unless ChatRetention.AnySize applies.
+	// In either case, a backend should not get further ahead of its clients.
 	MaxBytes int64
 }
 

@@ -35,6 +35,8 @@ type Feature struct {
 	ReadyForJobs func() error
 	// Usage returns the bytes that the feature uses on disk and in memory outside the Go heap. They count toward admission limits.
 	Usage func() (disk, memory int64)
+	// Spare returns the part of that disk space which the feature frees when jobs need it. It counts toward no limit.
+	Spare func() int64
 	// Backup writes the feature's files into the directory of a backup.
 	Backup func(ctx context.Context, dir string) error
 

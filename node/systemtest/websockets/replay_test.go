@@ -219,21 +219,16 @@ func TestWebSocketRelaysNothingUnrecorded(t *testing.T) {
 	}
 }
 
-func TestWebSocketTranscriptsCountTowardsTheDiskLimit(t *testing.T) {
+func TestWebSocketTranscriptsStayWithinTheDiskLimit(t *testing.T) {
 	fixture.RunWS(t, func(c *node.Config) { c.DBMaxBytes = 8 << 20 }, func(t *testing.T, _ *nodetest.Fleet, n *nodetest.Node, s fixture.WSStage) {
 		client, backend := s.Open(n.URL(), "session_id=s")
 		noise := make([]byte, 256<<10)
-		for open, i := true, 0; open; i++ {
-			if i == 100 {
-				t.Fatal("50 MiB were recorded")
-			}
+		for range 30 {
 			rand.Read(noise)
 			backend.Send(fixture.WSMessage("event", "e", fmt.Sprintf(`"%x"`, noise)))
-			_, open = client.Next()
+			client.Expect("event e")
 			time.Sleep(time.Second)
 		}
-		client.ExpectClose(1013)
-		s.Rejected(n.URL(), "session_id=other", 429, "db_size")
 		job := nodeclient.Submission{UserID: "u", IdempotentKey: "k", Method: "GET", URL: "http://target.test/"}
 		if _, err := n.Client().Submit(t.Context(), job); err != nil {
 			t.Errorf("transcripts left no room for a job: %v", err)

@@ -2,6 +2,7 @@ package session
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/aquifer-fleet/aquifer/websocket/internal/budget"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/replay"
@@ -104,6 +105,9 @@ func (c *client) deliver() bool {
 	case err != nil: // the reader takes what the client sent before, and then ends the session
 	case e.MovesCursor():
 		c.backlog.Deliver(position, size)
+		if strings.HasPrefix(e.MessageID, protocol.PrefixJob) {
+			c.markRead(position)
+		}
 	case e.Reason == protocol.ReasonMaybeExecuted && !c.bypass.Active():
 		c.unconfirmed = append(c.unconfirmed, e.MessageID)
 	}

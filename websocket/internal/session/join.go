@@ -116,12 +116,8 @@ func (s *Session) updateConnections(ctx context.Context, change func(*connection
 			swap := &transcript.Swap{Old: page.Connections, New: c.encode()}
 			batch := transcript.Batch{Writer: rand.Text(), Seen: page.At(page.Newest), Swap: swap, Claim: c.dropsQueued}
 			receipt, err := s.Store.Append(ctx, s.id, batch)
-			if err != nil {
+			if err != nil || !receipt.Conflict {
 				return err
-			}
-			if !receipt.Conflict {
-				s.chargeVisitor(nil, receipt, c)
-				return nil
 			}
 		}
 	})

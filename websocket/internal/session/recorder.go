@@ -227,7 +227,6 @@ func (r *recorder) record() bool {
 		r.publish(b, receipt, claimed)
 	}
 	r.tracker.ObserveReceipt(b.Swap, receipt)
-	r.chargeVisitor(b.Entries, receipt, r.tracker.Current())
 	return true
 }
 
@@ -256,6 +255,7 @@ func (r *recorder) nextBatch(entries []transcript.Entry) transcript.Batch {
 	b := transcript.Batch{
 		Writer: r.writer, Seen: later(r.client.Newest(), r.newest), Entries: entries, Reported: r.reported,
 		Claim: r.backend.TakesCommands() && !r.deferred, Unique: r.backend.UniqueIDs(), MarkLoss: true,
+		Chat: r.site.Named, Tenant: r.tenant,
 	}
 	r.reported = nil
 	r.claim, r.claiming = false, b.Claim

@@ -47,6 +47,7 @@ type Target struct {
 	Raw          bool
 	Subprotocols []string
 	Site         Site
+	Tenant       transcript.Tenant
 	// Owner is the socket's, and Default means that the operator has chosen the backend. Both are zero at a site.
 	Owner   Owner
 	Default bool
@@ -80,7 +81,7 @@ type Session struct {
 // New returns a session that watches its transcript, so that it misses no append after a following Store.Open.
 // The caller must call either Start or Discard.
 func New(shared *Shared, id string, target Target) *Session {
-	s := &Session{Shared: shared, id: id, writer: rand.Text(), raw: target.Raw, site: target.Site}
+	s := &Session{Shared: shared, id: id, writer: rand.Text(), raw: target.Raw, site: target.Site, tenant: target.Tenant}
 	if h := shared.holderOf(id); h != nil {
 		s.followsOnly = s.raw && h.Draining()
 	}

@@ -93,6 +93,8 @@ type env struct {
 	id, writer  string
 	raw         bool
 	site        Site
+	tenant      transcript.Tenant
+	read        readMark
 	adopted     atomic.Pointer[dialed] // see Session.Adopt
 	readOnly    bool                   // see Session.StartReading
 	followsOnly bool                   // see Session.FollowsOnly

@@ -8,21 +8,17 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/aquifer-fleet/aquifer/internal/sitesession"
-	"github.com/aquifer-fleet/aquifer/websocket/internal/replay"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/scheduler"
 	"github.com/aquifer-fleet/aquifer/websocket/internal/socket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
-	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
 // Site is how a session at a route's port differs from one at /websocket, which has the zero Site.
 type Site struct {
 	// Dialer replaces Shared.Dialer. It leads through the route, whose queue replaces the scheduler.
 	Dialer *socket.Dialer
-	// Visitor is whose share of the holds and of Transcripts the session takes.
-	Visitor     string
-	Transcripts *sitesession.Ledger
+	// Visitor is whose share of the holds the session takes.
+	Visitor string
 	// Named means that a client's close frame leaves the backend connection to the other tabs, and that a socket without a cursor
 	// opens the session again after the backend has closed it.
 	Named bool
@@ -104,16 +100,4 @@ func (e *env) holdGrace() time.Duration {
 		return max(e.HoldGrace, e.MaxHoldTime/2)
 	}
 	return e.HoldGrace
-}
-
-// chargeVisitor counts a recorded batch against the visitor's share of the store.
-func (e *env) chargeVisitor(entries []transcript.Entry, r transcript.Receipt, c connections) {
-	if e.site.Transcripts == nil || r.Conflict {
-		return
-	}
-	g := sitesession.Growth{Entries: int64(len(entries)), Retained: int64(r.Newest + 1 - r.Oldest), MaxBytes: r.MaxBytes, Live: c.Holder != ""}
-	for i := range entries {
-		g.Bytes += int64(replay.Size(&entries[i]))
-	}
-	e.site.Transcripts.Add(e.site.Visitor, e.id, g)
 }

@@ -44,6 +44,10 @@ func Run(t *testing.T, open Open) {
 		{"a transcript is deleted with its commands", lasting, deletion},
 		{"old entries are trimmed with their commands", transcript.Retention{MaxEntries: 10, TTL: time.Hour}, trimming},
 		{"appended events keep a transcript, and their IDs go with them", transcript.Retention{MaxEntries: 10, TTL: time.Hour}, appending},
+		{"a chat exceeds the limits", small(transcript.ChatRetention{TTL: chatTTL, AnyNumber: true, AnySize: true}), chatsLast},
+		{"a chat keeps an exact number and time", small(transcript.ChatRetention{AnySize: true}), chatsKeepExactLimits},
+		{"a chat keeps an exact size", small(transcript.ChatRetention{AnyNumber: true}), chatsKeepAnExactSize},
+		{"a user's transcripts are listed without the others", lasting, userIndex},
 		{"a transcript expires", transcript.Retention{MaxEntries: 10, TTL: time.Second}, expiry},
 	} {
 		t.Run(c.name, func(t *testing.T) {

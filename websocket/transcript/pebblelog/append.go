@@ -1,14 +1,15 @@
 package pebblelog
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
-func (t *txn) append(s sessionKey, b transcript.Batch) (r transcript.Receipt, err error) {
-	before, err := t.current(s, b.Seen, b.MarkLoss)
+func (t *txn) append(s sessionKey, session string, b transcript.Batch) (r transcript.Receipt, err error) {
+	before, err := t.current(s, session, b.Seen, b.MarkLoss)
 	if err != nil {
 		return r, err
 	}
@@ -33,8 +34,12 @@ func (t *txn) append(s sessionKey, b transcript.Batch) (r transcript.Receipt, er
 	}
 	if h.Newest > before.Newest {
 		h.KeepUntil = max(h.KeepUntil, uint64(max(b.KeepUntil, 0)))
-		t.extend(&h)
+		h.Chat = h.Chat || b.Chat
+		if err := t.extend(s, &h, before.Expires); err != nil {
+			return r, err
+		}
 	}
+	h.Tenant = cmp.Or(h.Tenant, b.Tenant)
 	h.Pin = h.Pin.after(b.Writer, r.Claimed, t.now)
 	if b.Claim {
 		h.Queued = 0
@@ -54,7 +59,7 @@ func (t *txn) record(s sessionKey, h *head, e *transcript.Entry, unique bool) (t
 	seq := h.Newest + 1
 	var err error
 	if e.Direction == transcript.FromClient {
-		key, known := s.command(e.MessageID), command{}
+		key, known := s.idOf(e), command{}
 		if err := t.get(key, &known); err != nil || known.Seq != 0 {
 			return transcript.Outcome{Seq: known.Seq, Duplicate: true, Unanswered: !known.Settled && !h.isQueued(known.Seq)}, err
 		}
@@ -64,8 +69,8 @@ func (t *txn) record(s sessionKey, h *head, e *transcript.Entry, unique bool) (t
 		h.Unsettled++
 		err = t.set(key, &command{Seq: seq})
 	} else {
-		if unique && e.Type != protocol.TypeLoss { // indexed like a settled command, whose ID is UTF-8 and so has no 0xff
-			key, known := s.command("\xff"+string(e.Type)+e.MessageID), command{}
+		if unique && e.Type != protocol.TypeLoss { // indexed like a settled command
+			key, known := s.idOf(e), command{}
 			if err := t.get(key, &known); err != nil || known.Seq != 0 {
 				return transcript.Outcome{Seq: known.Seq, Duplicate: true}, err
 			}
@@ -102,41 +107,5 @@ func (t *txn) settle(s sessionKey, h *head, ids []string) error {
 			return err
 		}
 	}
-	return nil
-}
-
-// trim drops the oldest entries. first is the number of the batch's first entry.
-// A queued command stays known even if its entry is dropped, so that it is reported and not forgotten.
-func (t *txn) trim(s sessionKey, h *head, first uint64) error {
-	keep, failure := t.entriesToKeep(s, h, first)
-	if failure != nil || keep == h.Newest+1-h.Oldest {
-		return failure
-	}
-	from := h.Oldest
-	h.Oldest, t.deleted = h.Newest+1-keep, true
-	t.db.cache.resetIDs(s)
-	err := t.commands(s, func(id []byte, c command) error {
-		if c.Seq >= h.Oldest || h.isQueued(c.Seq) || h.Newest-c.Seq < uint64(min(t.retention.MaxEntries, knownIDs)) {
-			t.db.cache.set(s.command(string(id)), &c)
-			return nil
-		}
-		if !c.Settled {
-			h.Unsettled--
-		}
-		return t.batch.Delete(s.command(string(id)), nil)
-	})
-	return errors.Join(err, t.countTrimmedCommands(s, h, from), t.batch.DeleteRange(s.entry(from), s.entry(h.Oldest), nil))
-}
-
-// countTrimmedCommands updates h.TrimmedCommands before the entries from a number up to h.Oldest are dropped.
-func (t *txn) countTrimmedCommands(s sessionKey, h *head, from uint64) error {
-	for seq := h.Oldest - 1; seq >= from; seq-- {
-		var e entry
-		if err := t.get(s.entry(seq), &e); err != nil || e.Direction != transcript.FromClient {
-			h.TrimmedCommands = h.Oldest - 1 - seq
-			return err
-		}
-	}
-	h.TrimmedCommands += h.Oldest - from
 	return nil
 }

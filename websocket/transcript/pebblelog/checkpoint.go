@@ -2,7 +2,6 @@ package pebblelog
 
 import (
 	"context"
-	"errors"
 
 	"github.com/aquifer-fleet/aquifer/internal/disk/private"
 	"github.com/aquifer-fleet/aquifer/internal/disk/purge"
@@ -21,15 +20,7 @@ func (s *Store) Checkpoint(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	db.open.RLock()
-	defer db.open.RUnlock()
-	if err := context.Cause(db.lifetime); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(db.lifetime, func() { cancel(context.Cause(db.lifetime)) })()
-	return errors.Join(purge.CopyPebble(ctx, db.DB, private.FS(s.cfg.FS), dir), db.fs.Failure())
+	return db.use(ctx, func(ctx context.Context) error { return purge.CopyPebble(ctx, db.DB, private.FS(s.cfg.FS), dir) })
 }
 
 // sweepForCopy removes some expired transcripts. It returns the database once none is left.

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
 const (
@@ -122,6 +124,7 @@ func (c *committer) open() (err error) {
 		return err
 	}
 	c.failure = nil
+	chans.Notify(c.opened)
 	c.sample()
 	c.sweepBy(time.Now())
 	return nil
@@ -185,7 +188,12 @@ func (c *committer) sample() {
 		return
 	}
 	u, busy := c.db.usage()
-	if last := c.usage.Swap(&u); busy || last == nil || *last != u {
+	last := c.usage.Swap(&u)
+	changed := last == nil || *last != u
+	if changed {
+		chans.Notify(c.resized)
+	}
+	if busy || changed {
 		c.sampleSoon()
 	}
 }

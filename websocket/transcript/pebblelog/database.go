@@ -28,12 +28,17 @@ type database struct {
 	*pebble.DB
 	fs     *failstop.FS
 	purges *purge.Schedule
+	files  purge.Pebble
 	purged chan struct{} // capacity 1; signals that a purge has ended
+	// onePurge serializes the purges. One would otherwise delete a log that another has retired and not yet flushed.
+	onePurge sync.Mutex
 	// history is a random number, which differs each time that a database is opened.
 	history uint64
 	cache   cache
+	// indexed means that the index of users is complete. Like cache, it belongs to the committer.
+	indexed bool
 
-	// lifetime ends when Close starts. Close then waits for the purges, and for the copies, which hold open for reading.
+	// lifetime ends when Close starts. Close then waits for the purges, and for the calls of use, which hold open for reading.
 	lifetime context.Context
 	stop     context.CancelCauseFunc
 	purging  sync.WaitGroup
@@ -74,19 +79,30 @@ func openDatabase(cfg Config) (*database, error) {
 	}
 	d := &database{DB: db, fs: fs, purges: purge.NewSchedule(), purged: make(chan struct{}, 1), history: rand.Uint64()}
 	d.lifetime, d.stop = context.WithCancelCause(context.Background())
-	d.purging.Go(func() {
-		d.purgeLoop(cfg.Logger, purge.Pebble{DB: db, FS: logs, Dir: cfg.Dir, Kinds: string(prefixTranscript)})
-	})
+	d.files = purge.Pebble{DB: db, FS: logs, Dir: cfg.Dir, Kinds: string(prefixTranscript)}
+	d.purging.Go(func() { d.purges.Run(d.lifetime, cfg.Logger, d.purge) })
 	return d, nil
 }
 
-// purgeLoop removes expired and trimmed entries from the disk until the database closes.
-func (d *database) purgeLoop(logger *slog.Logger, files purge.Pebble) {
-	d.purges.Run(d.lifetime, logger, func(ctx context.Context) (int64, error) {
-		cost, err := files.Purge(ctx)
-		chans.Notify(d.purged)
-		return cost, err
-	})
+// purge removes expired and trimmed entries from the disk.
+func (d *database) purge(ctx context.Context) (cost int64, _ error) {
+	d.onePurge.Lock()
+	defer d.onePurge.Unlock()
+	defer chans.Notify(d.purged)
+	return d.files.Purge(ctx)
+}
+
+// use keeps the database open while f works on it outside the committer. The context of f ends when Close starts.
+func (d *database) use(ctx context.Context, f func(context.Context) error) error {
+	d.open.RLock()
+	defer d.open.RUnlock()
+	if err := context.Cause(d.lifetime); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(d.lifetime, func() { cancel(context.Cause(d.lifetime)) })()
+	return errors.Join(f(ctx), d.fs.Failure())
 }
 
 // Close aborts a running purge or copy, and closes the database.
@@ -99,12 +115,12 @@ func (d *database) Close() error {
 }
 
 // usage is the size of a database in bytes.
-type usage struct{ disk, memory int64 }
+type usage struct{ disk, live, memory int64 }
 
 // usage also reports whether a flush or a compaction is running.
 func (d *database) usage() (_ usage, busy bool) {
 	m := d.Metrics()
-	u := usage{disk: int64(m.DiskSpaceUsage())}
+	u := usage{disk: int64(m.DiskSpaceUsage()), live: int64(m.Table.Local.LiveSize + m.WAL.Size)}
 	if cgo {
 		u.memory = m.BlockCache.Size + int64(m.MemTable.Size+m.MemTable.ZombieSize)
 	}

@@ -23,7 +23,7 @@ func (t *txn) expireNow(s sessionKey) error {
 	if h.isMoving(t.now) {
 		return transcriptmove.ErrMoving // the receiver may be about to get it
 	}
-	if err := t.remove(s); err != nil {
+	if err := t.remove(s, h); err != nil {
 		return err
 	}
 	return t.set(s.prefix(kindHead), &head{Epoch: h.Epoch, Move: move{Count: h.Move.Count}})

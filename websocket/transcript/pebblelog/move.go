@@ -2,11 +2,7 @@ package pebblelog
 
 import (
 	"context"
-	"errors"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2"
-	"github.com/fxamacker/cbor/v2"
 
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
@@ -33,7 +29,7 @@ type move struct {
 }
 
 func (t *txn) versionOf(h head) transcriptmove.Version {
-	updated := int64(h.Expires) - h.Renewed - h.Quiet - t.retention.TTL.Milliseconds()
+	updated := t.updated(h) - h.Quiet
 	return transcriptmove.Version{Epoch: h.Epoch, Moves: h.Move.Count, Updated: updated, HasMessages: h.Newest > h.Markers}
 }
 
@@ -71,52 +67,19 @@ func (m mover) Find(ctx context.Context, keys []transcript.Key) ([]transcriptmov
 }
 
 // List implements transcriptmove.Store.
-func (m mover) List(ctx context.Context) (all []transcriptmove.Copy, _ error) {
-	if m.store.unused() {
-		return nil, nil
-	}
-	for from := []byte{prefixTranscript}; from != nil; {
-		page, err := callKey(ctx, m.store, sessionKey{}, func(t *txn, _ sessionKey) (copyPage, error) { return m.listFrom(t, from) })
-		if err != nil {
-			return nil, err
-		}
-		all, from = append(all, page.copies...), page.next
+func (m mover) List(ctx context.Context) ([]transcriptmove.Copy, error) {
+	var all []transcriptmove.Copy
+	err := m.store.walk(ctx, func(t *txn, s sessionKey, h head, session string) error {
+		key := transcript.Key(s)
+		all = append(all, transcriptmove.Copy{
+			Version: t.versionOf(h), Key: key, InUse: m.store.inUse(key), Session: session, OfferedTo: h.Move.OfferedTo,
+		})
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	return all, nil
-}
-
-type copyPage struct {
-	copies []transcriptmove.Copy
-	next   []byte // nil at the end
-}
-
-// listFrom needs one seek for each transcript, because a stopping node lists them again and again.
-func (m mover) listFrom(t *txn, from []byte) (page copyPage, err error) {
-	it, err := t.batch.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: []byte{prefixTranscript + 1}})
-	if err != nil {
-		return page, err
-	}
-	for examined, more := 0, it.First(); more && err == nil; examined++ {
-		s, h, id := sessionKey(it.Key()[1:]), head{}, []byte(nil)
-		if examined == listPage {
-			page.next = s.prefix(0)
-			break
-		}
-		for more = it.SeekGE(s.prefix(kindHead)); more && sessionKey(it.Key()[1:]) == s; more = it.Next() {
-			switch it.Key()[1+len(s)] {
-			case kindHead:
-				err = cbor.Unmarshal(it.Value(), &h)
-			case kindID:
-				err = errors.Join(err, cbor.Unmarshal(it.Value(), &id))
-			}
-		}
-		if key := transcript.Key(s); h.Expires > milliseconds(t.now) {
-			page.copies = append(page.copies, transcriptmove.Copy{
-				Version: t.versionOf(h), Key: key, InUse: m.store.inUse(key), Session: string(id), OfferedTo: h.Move.OfferedTo,
-			})
-		}
-	}
-	return page, errors.Join(err, it.Close())
 }
 
 func (t *txn) headOf(key transcript.Key) (h head, _ error) {

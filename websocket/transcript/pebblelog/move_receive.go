@@ -60,11 +60,14 @@ func (t *txn) accept(part transcriptmove.Part, room, inUse bool) (stored bool, _
 		}
 	}
 	if hasRecords := old.Expires != 0 || old.Move.Arriving; hasRecords && !continues {
-		err = t.remove(s)
+		err = t.remove(s, old)
 	}
 	delete(t.db.cache.sessions, s)
 	for _, record := range part.Records {
 		err = errors.Join(err, t.batch.Set(slices.Concat([]byte{prefixTranscript}, s[:], record[0]), record[1], nil))
+	}
+	if part.Last() {
+		err = errors.Join(err, t.indexStored(s, &h))
 	}
 	return true, errors.Join(err, t.expireAt(s, max(h.Expires, h.Move.ClosedUntil)), t.set(s.prefix(kindHead), &h))
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
@@ -110,5 +111,16 @@ func (t *txn) endOffer(s sessionKey, h head, stored bool) error {
 // leave replaces a transcript with the trace of one that has left.
 func (t *txn) leave(s sessionKey, h head) error {
 	left := move{Count: h.Move.Count, ClosedUntil: milliseconds(t.now.Add(closedTime)), LeftUntil: t.expires()}
-	return errors.Join(t.remove(s), t.set(s.prefix(kindHead), &head{Epoch: h.Epoch, Move: left}))
+	return errors.Join(t.remove(s, h), t.set(s.prefix(kindHead), &head{Epoch: h.Epoch, Move: left}))
+}
+
+// takeBack opens a transcript whose receiver has never responded, because this may be its only copy. The receiver may
+// also have continued it, so it gets a new epoch and a loss marker.
+func (t *txn) takeBack(s sessionKey, h head, epoch uint64) (head, error) {
+	h.Epoch, h.Move, h.Jumps, h.History = epoch, move{}, "", t.db.history
+	marker := transcript.Marker(protocol.Envelope{Reason: protocol.ReasonTranscriptLost}, t.now)
+	was := h.Expires
+	_, err := t.record(s, &h, &marker, false)
+	err = errors.Join(err, t.extend(s, &h, was))
+	return h, errors.Join(err, t.set(s.prefix(kindHead), &h))
 }

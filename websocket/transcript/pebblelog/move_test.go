@@ -163,3 +163,17 @@ func TestConflictingTranscriptIsRefusedUntilTheOwnIsCopiedAndDropped(t *testing.
 		}
 	})
 }
+
+func TestTranscriptWhoseOfferGetsNoResponseKeepsItsEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := start(t, Config{FS: vfs.NewMem(), Retention: lasting})
+		before := mustAdd(t, s, "s", "1")
+		offerAll(t, s, "b")
+		time.Sleep(transcriptmove.AbsenceLimit)
+		after := mustAdd(t, s, "s", "2")
+		page, err := s.Read(t.Context(), "s", after.At(0), 10)
+		if err != nil || after.Epoch <= before.Epoch || len(page.Entries) != 3 || page.Entries[1].Type != protocol.TypeLoss {
+			t.Errorf("got %+v and %v after %+v", page, err, before.Bounds)
+		}
+	})
+}

@@ -13,9 +13,13 @@ import (
 //	't' session 'e' seq           entry
 //	't' session 'h'               head
 //	't' session 'i'               the session ID
+//	'u' user session              nothing: the index of users; user is head.User
+//	'v'                           nothing: that index has the transcripts of earlier releases too
 //	'x' time session              nothing: the session may have expired at that time
 const (
 	prefixTranscript = 't'
+	prefixUser       = 'u'
+	keyIndexed       = 'v'
 	prefixExpiry     = 'x'
 	kindCommand      = 'c'
 	kindEntry        = 'e'
@@ -31,6 +35,17 @@ func (s sessionKey) prefix(kind byte) []byte {
 }
 
 func (s sessionKey) command(id string) []byte { return append(s.prefix(kindCommand), id...) }
+
+// uniqueMark precedes the ID of an entry of a Unique batch. The ID of a command is UTF-8, and so has no such byte.
+const uniqueMark = "\xff"
+
+// idOf returns the key of an entry's ID. That of a backend's entry exists only after a Unique batch.
+func (s sessionKey) idOf(e *transcript.Entry) []byte {
+	if e.Direction == transcript.FromClient {
+		return s.command(e.MessageID)
+	}
+	return s.command(uniqueMark + string(e.Type) + e.MessageID)
+}
 
 func (s sessionKey) entry(seq uint64) []byte {
 	return binary.BigEndian.AppendUint64(s.prefix(kindEntry), seq)
@@ -66,6 +81,12 @@ type head struct {
 	// History is that of the database which wrote the last entry, or started the transcript.
 	History uint64 `cbor:"20,keyasint,omitempty"`
 	Jumps   string `cbor:"21,keyasint,omitempty"`
+	// Chat and Tenant are those of transcript.Batch, and Read is the highest number that MarkRead has got.
+	Chat   bool              `cbor:"22,keyasint,omitempty"`
+	Tenant transcript.Tenant `cbor:"23,keyasint,omitempty"`
+	Read   uint64            `cbor:"24,keyasint,omitempty"`
+	// User is the userHash under which the index has the transcript, or 0.
+	User uint64 `cbor:"25,keyasint,omitempty"`
 }
 
 func (h head) bounds() transcript.Bounds {

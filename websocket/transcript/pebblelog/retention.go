@@ -2,18 +2,15 @@ package pebblelog
 
 import (
 	"cmp"
-	"math"
+	"errors"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
-const (
-	// The IDs among the last knownIDs entries outlive those entries, so that a command that is resent is not forwarded twice.
-	knownIDs = 256
-	// pinTime is how long a writer has to read the commands that it has claimed.
-	pinTime = 30 * time.Second
-)
+// pinTime is how long a writer has to read the commands that it has claimed.
+const pinTime = 30 * time.Second
 
 // pin is the first command that a writer has claimed and is about to read. It does so before it appends again.
 type pin struct {
@@ -33,37 +30,38 @@ func (p pin) after(writer string, claimed []transcript.Command, now time.Time) p
 	return pin{Seq: cmp.Or(p.Seq, claimed[0].Cursor.Seq), Writer: writer, Until: milliseconds(now.Add(pinTime))}
 }
 
-// entriesToKeep returns how many of the newest entries to keep, and subtracts the others from h.Bytes. It drops an eighth of a
-// limit at a time, which keeps range tombstones and scans rare. The size limit spares the entries from the number spared on.
-func (t *txn) entriesToKeep(s sessionKey, h *head, spared uint64) (keep uint64, err error) {
-	keep = h.Newest + 1 - h.Oldest
-	maxEntries, maxBytes := uint64(t.retention.MaxEntries), cmp.Or(t.retention.MaxBytes, math.MaxInt64)
-	if keep <= maxEntries+maxEntries/8 && h.Bytes <= maxBytes {
-		return keep, nil
-	}
-	spared = min(spared, cmp.Or(h.Queued, spared), cmp.Or(h.Pin.Seq, spared))
-	err = t.scan(s.entry(h.Oldest), s.entry(h.Newest+1), func(_, value []byte) (bool, error) {
-		drop := keep > maxEntries || h.Bytes > maxBytes-maxBytes/8 && h.Newest+1-keep < spared
-		if drop {
-			keep, h.Bytes = keep-1, max(h.Bytes-int64(len(value)), 0)
-		}
-		return drop, nil
-	})
-	return keep, err
-}
-
 func (t *txn) renew(s sessionKey) error {
 	var h head
 	if err := t.get(s.prefix(kindHead), &h); err != nil || h.Expires <= milliseconds(t.now) {
 		return err
 	}
-	t.extend(&h)
-	return t.set(s.prefix(kindHead), &h)
+	return errors.Join(t.extend(s, &h, h.Expires), t.set(s.prefix(kindHead), &h))
 }
 
-// extend restarts the TTL.
-func (t *txn) extend(h *head) {
+// extend restarts the TTL. was is the stored expiry, which is later only if the Retention has changed.
+func (t *txn) extend(s sessionKey, h *head, was uint64) error {
 	expires := max(t.expires(), h.KeepUntil)
+	if h.Chat {
+		expires = max(expires, uint64(t.updated(*h)+t.retention.Chats.TTL.Milliseconds()))
+	}
 	h.Renewed += int64(expires) - int64(h.Expires)
 	h.Expires = expires
+	if expires < was {
+		return t.expireAt(s, expires)
+	}
+	return nil
+}
+
+// updated returns the Unix millisecond in which a transcript started or last grew.
+func (t *txn) updated(h head) int64 {
+	return int64(h.Expires) - h.Renewed - t.retention.TTL.Milliseconds()
+}
+
+func (t *txn) markRead(s sessionKey, upTo protocol.Cursor) error {
+	h, err := t.headOf(transcript.Key(s))
+	if err != nil || !h.isWritable(t.now) || h.Epoch != upTo.Epoch || h.Read >= upTo.Seq {
+		return err
+	}
+	h.Read = min(upTo.Seq, h.Newest)
+	return t.set(s.prefix(kindHead), &h)
 }

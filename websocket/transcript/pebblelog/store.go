@@ -32,6 +32,9 @@ type Config struct {
 	Retention transcript.Retention
 	// Full reports whether the disk is over its limit. While it is, no entry is recorded. Nil means no limit.
 	Full func() bool
+	// Room returns the disk space that the transcripts may take now. Near it, the store trims them as transcript.MakeRoom
+	// describes. Nil means no limit.
+	Room func() transcript.Room
 	// Logger may be nil.
 	Logger *slog.Logger
 }
@@ -47,6 +50,8 @@ type Store struct {
 	ops     chan *operation
 	stopped chan struct{}
 	usage   atomic.Pointer[usage] // nil while the database is closed
+	resized chan struct{}         // signals that usage has changed
+	opened  chan struct{}         // signals that the database has been opened
 
 	mu       sync.Mutex // guards watchers
 	watchers map[transcript.Key][]*watcher
@@ -70,12 +75,22 @@ func New(cfg Config) *Store {
 		cfg.FS = vfs.Default
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	return &Store{cfg: cfg, ops: make(chan *operation, maxOperations), stopped: make(chan struct{}), watchers: map[transcript.Key][]*watcher{}}
+	return &Store{
+		cfg: cfg, ops: make(chan *operation, maxOperations), stopped: make(chan struct{}), resized: make(chan struct{}, 1),
+		opened: make(chan struct{}, 1), watchers: map[transcript.Key][]*watcher{},
+	}
 }
 
-// Run serves calls and removes expired transcripts until ctx ends. Then it closes the database. It may be called once.
+// Run serves calls, removes expired transcripts and makes room until ctx ends. Then it closes the database. It may be
+// called once.
 func (s *Store) Run(ctx context.Context) error {
+	var background sync.WaitGroup
+	defer background.Wait()
 	defer close(s.stopped)
+	background.Go(func() { s.indexEarlier(ctx) })
+	if s.cfg.Room != nil {
+		background.Go(func() { s.keepRoom(ctx) })
+	}
 	return (&committer{Store: s}).run(ctx)
 }
 
@@ -85,6 +100,14 @@ func (s *Store) Usage() (disk, memory int64) {
 		return u.disk, u.memory
 	}
 	return 0, 0
+}
+
+// LiveBytes returns the disk space of the database without its spare logs and the files that compactions are replacing.
+func (s *Store) LiveBytes() int64 {
+	if u := s.usage.Load(); u != nil {
+		return u.live
+	}
+	return 0
 }
 
 // call runs f in the committer and returns its result once the batch is durable.
@@ -121,24 +144,20 @@ func callKey[T any](ctx context.Context, s *Store, key sessionKey, f func(*txn, 
 // Open implements transcript.Store.
 func (s *Store) Open(ctx context.Context, session string) (transcript.State, error) {
 	return call(ctx, s, session, func(t *txn, key sessionKey) (transcript.State, error) {
-		state, err := t.open(key)
-		if err != nil {
-			return state, err
-		}
-		return state, t.saveID(key, session)
+		return t.open(key, session)
 	})
 }
 
 // Append implements transcript.Store.
 func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) (transcript.Receipt, error) {
 	if len(b.Entries) > 0 && s.cfg.Full != nil && s.cfg.Full() {
+		if s.cfg.Room != nil && s.LiveBytes() > s.cfg.Room().Bytes { // trimming will help, so the caller may wait
+			return transcript.Receipt{}, fmt.Errorf("%w: %w", transcript.ErrFull, errFull)
+		}
 		return transcript.Receipt{}, errFull
 	}
 	return call(ctx, s, session, func(t *txn, key sessionKey) (transcript.Receipt, error) {
-		r, err := t.append(key, b)
-		if err == nil && b.Seen.IsZero() && r.Newest <= uint64(len(b.Entries)) {
-			err = t.saveID(key, session)
-		}
+		r, err := t.append(key, session, b)
 		if b.Signals() || len(r.Claimed) > 0 {
 			s.notify(transcript.Key(key), &b) // A watcher's Read queues behind this batch, so it is safe to wake it before the commit.
 		}
@@ -155,6 +174,14 @@ func (s *Store) TTL() time.Duration { return s.cfg.Retention.TTL }
 // Renew implements transcript.Store.
 func (s *Store) Renew(ctx context.Context, session string) error {
 	_, err := call(ctx, s, session, func(t *txn, key sessionKey) (struct{}, error) { return struct{}{}, t.renew(key) })
+	return err
+}
+
+// MarkRead implements transcript.Store.
+func (s *Store) MarkRead(ctx context.Context, session string, upTo protocol.Cursor) error {
+	_, err := call(ctx, s, session, func(t *txn, key sessionKey) (struct{}, error) {
+		return struct{}{}, t.markRead(key, upTo)
+	})
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -135,17 +136,25 @@ func TestExpiredTranscriptsAreRemovedWithoutTraffic(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		stop()
 
-		db, err := pebble.Open("db", &pebble.Options{FS: cfg.FS, ReadOnly: true})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer db.Close()
-		it, _ := db.NewIter(nil)
-		defer it.Close()
-		if it.First() {
-			t.Errorf("a key is left: %q", it.Key())
+		if keys := keysOf(t, cfg.FS); !slices.Equal(keys, []string{string(keyIndexed)}) {
+			t.Errorf("keys are left: %q", keys)
 		}
 	})
+}
+
+// keysOf returns the keys of a closed database.
+func keysOf(t *testing.T, fs vfs.FS) (keys []string) {
+	db, err := pebble.Open("db", &pebble.Options{FS: fs, ReadOnly: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	it, _ := db.NewIter(nil)
+	defer it.Close()
+	for more := it.First(); more; more = it.Next() {
+		keys = append(keys, string(it.Key()))
+	}
+	return keys
 }
 
 func TestFullDiskRejectsEntriesUntilExpiryFreesIt(t *testing.T) {

@@ -66,10 +66,14 @@ func (t *txn) scan(from, to []byte, visit func(key, value []byte) (bool, error))
 	return errors.Join(err, it.Close())
 }
 
-// commands visits every retained command of a session.
-func (t *txn) commands(s sessionKey, visit func(id []byte, c command) error) error {
+// ids visits every retained ID of a session.
+func (t *txn) ids(s sessionKey, visit func(id []byte, c command) error) error {
+	return t.idsBefore(s, s.prefix(kindCommand+1), visit)
+}
+
+func (t *txn) idsBefore(s sessionKey, end []byte, visit func(id []byte, c command) error) error {
 	prefix := s.prefix(kindCommand)
-	return t.scan(prefix, s.prefix(kindCommand+1), func(key, value []byte) (bool, error) {
+	return t.scan(prefix, end, func(key, value []byte) (bool, error) {
 		var c command
 		if err := cbor.Unmarshal(value, &c); err != nil {
 			return false, err
@@ -80,7 +84,7 @@ func (t *txn) commands(s sessionKey, visit func(id []byte, c command) error) err
 
 // unsettled returns the claimed and the queued commands, in order.
 func (t *txn) unsettled(s sessionKey, h head) (claimed, queued []transcript.Command, err error) {
-	err = t.commands(s, func(id []byte, c command) error {
+	err = t.idsBefore(s, s.command(uniqueMark), func(id []byte, c command) error {
 		list := &claimed
 		if h.isQueued(c.Seq) {
 			list = &queued
@@ -97,7 +101,7 @@ func (t *txn) unsettled(s sessionKey, h head) (claimed, queued []transcript.Comm
 }
 
 // current returns the head of a transcript. It starts a new one if there is none, or if it has expired or lost seen.
-func (t *txn) current(s sessionKey, seen protocol.Cursor, markLoss bool) (head, error) {
+func (t *txn) current(s sessionKey, session string, seen protocol.Cursor, markLoss bool) (head, error) {
 	var old head
 	if err := t.get(s.prefix(kindHead), &old); err != nil {
 		return old, err
@@ -109,12 +113,15 @@ func (t *txn) current(s sessionKey, seen protocol.Cursor, markLoss bool) (head, 
 		return old, nil
 	}
 	h := head{Epoch: max(milliseconds(t.now), old.Epoch+1, seen.Epoch+1), Oldest: 1, Expires: t.expires(), History: t.db.history}
-	var err error
-	if old.Epoch == 0 {
-		err = t.expireAt(s, h.Expires)
-	} else {
-		err = t.remove(s) // its key in the expiry index serves the new transcript
+	if old.Move.OfferedTo != "" && old.Expires > milliseconds(t.now) && seen.IsZero() {
+		return t.takeBack(s, old, h.Epoch)
 	}
+	var err error
+	if old.Epoch != 0 {
+		err = t.remove(s, old)
+	}
+	id := []byte(session) // an ID need not be UTF-8
+	err = errors.Join(err, t.expireAt(s, h.Expires), t.set(s.prefix(kindID), id), t.index(s, &h, session))
 	if old.Expires > milliseconds(t.now) && markLoss {
 		marker := transcript.Marker(protocol.Envelope{Reason: protocol.ReasonTranscriptLost}, t.now)
 		h.Newest, h.Connections = 1, old.Connections
@@ -133,14 +140,15 @@ func (t *txn) expireAt(s sessionKey, at uint64) error {
 	return t.batch.Set(s.expiry(at), nil, nil)
 }
 
-func (t *txn) remove(s sessionKey) error {
+// remove deletes the transcript whose head is h.
+func (t *txn) remove(s sessionKey, h head) error {
 	t.deleted = true
 	delete(t.db.cache.sessions, s)
-	return t.batch.DeleteRange(s.prefix(0), s.prefix(0xff), nil)
+	return errors.Join(t.batch.Delete(s.inIndex(h.User), nil), t.batch.DeleteRange(s.prefix(0), s.prefix(0xff), nil))
 }
 
-func (t *txn) open(s sessionKey) (transcript.State, error) {
-	h, err := t.current(s, protocol.Cursor{}, false)
+func (t *txn) open(s sessionKey, session string) (transcript.State, error) {
+	h, err := t.current(s, session, protocol.Cursor{}, false)
 	if err != nil || h.Unsettled == 0 {
 		return transcript.State{Bounds: h.bounds(), Connections: h.Connections}, err
 	}
@@ -199,7 +207,7 @@ func (t *txn) sweep() (next time.Time, removed bool, err error) {
 			return true, t.batch.Set(s.expiry(until), nil, nil)
 		}
 		removed = true
-		return true, t.remove(s)
+		return true, t.remove(s, h)
 	})
 	return next, removed, err
 }

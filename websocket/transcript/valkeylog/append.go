@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -23,7 +24,9 @@ type writer struct {
 	keys             []string // those of common.lua, and the receipt
 	shard            *shard
 	permit           permit
-	halfFree         bool // according to the last reply
+	memory           memoryReport // of the last reply
+	// contendedUntil keeps a guest from asking for permits after another writer has voided one, which costs a round trip.
+	contendedUntil time.Time
 }
 
 func (s *Store) writerOf(id writerID) *writer {
@@ -38,8 +41,8 @@ func (s *Store) writerOf(id writerID) *writer {
 
 // room is what a recent append has found while half of Valkey's memory was free. A writer has that in its receipt.
 type room struct {
-	until    time.Time
-	maxBytes int64
+	until     time.Time
+	maxMemory int64
 }
 
 // recheckTime equals recheck_ms in append.lua.
@@ -52,6 +55,7 @@ type pending struct {
 	keepReceipt time.Duration
 	payloads    []string // as they are stored
 	room        *room    // spares append.lua its check of the memory; may be nil
+	wantsPermit bool
 }
 
 func (s *Store) prepare(ctx context.Context, w *writer, b transcript.Batch) (a pending, err error) {
@@ -70,13 +74,30 @@ func (a *pending) appendEntry(args []string, i int) []string {
 	return append(args, string(e.Direction), string(e.Type), e.MessageID, e.CausedBy, a.payloads[i], decimal(e.Generation), decimal(e.RecordedAt))
 }
 
+// entryBytes equals entry_size in trim.lua.
+func (a *pending) entryBytes(i int) int64 {
+	return int64(entryOverhead + len(a.Entries[i].MessageID) + len(a.Entries[i].CausedBy) + len(a.payloads[i]))
+}
+
 // Append implements transcript.Store. ctx should have a deadline, because the retries end only with it.
 func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) (transcript.Receipt, error) {
-	w := s.writerOf(writerID{session, b.Writer})
+	if !isGuests(&b) {
+		return s.appendAs(ctx, s.writerOf(writerID{session, b.Writer}), b)
+	}
+	w := s.guests.take(session)
+	if w == nil {
+		w = s.writerOf(writerID{session: session})
+	}
+	defer s.guests.put(w)
+	return s.appendAs(ctx, w, b)
+}
+
+func (s *Store) appendAs(ctx context.Context, w *writer, b transcript.Batch) (transcript.Receipt, error) {
 	a, err := s.prepare(ctx, w, b)
 	if err != nil {
 		return transcript.Receipt{}, err
 	}
+	s.countWritten(a.payloads)
 	w.shard.expectEcho(w.channel, b)
 	c, next, routine := s.routineCall(w, &a)
 	if routine {
@@ -87,8 +108,10 @@ func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) 
 			w.permit = next
 			return next.receipt, nil
 		}
+		w.contendedUntil = time.Now().Add(guestTime)
 	}
 	now := time.Now()
+	a.wantsPermit = b.Claim || (isGuests(&b) && now.After(w.contendedUntil))
 	sharesRoom := b.Writer == "" && !b.Claim && !s.cfg.Link.Sharded()
 	if known := s.room.Load(); sharesRoom && known != nil && now.Before(known.until) {
 		a.room = known
@@ -96,15 +119,15 @@ func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) 
 	if c, err = s.appendCall(w, &a, now); err != nil {
 		return transcript.Receipt{}, err
 	}
-	r, err := s.send(ctx, w, c, len(b.Entries), next.receipt)
-	if sharesRoom && a.room == nil && err == nil && !r.Conflict && w.halfFree {
-		s.room.Store(&room{until: now.Add(recheckTime), maxBytes: r.MaxBytes})
+	r, err := s.send(ctx, w, c, &b, next.receipt)
+	if sharesRoom && a.room == nil && err == nil && !r.Conflict && !w.memory.short {
+		s.room.Store(&room{until: now.Add(recheckTime), maxMemory: w.memory.maxMemory})
 	}
 	return r, err
 }
 
 // send runs append.lua and takes its permit. It returns ifRoutine if routine.lua has recorded the batch and only its reply was lost.
-func (s *Store) send(ctx context.Context, w *writer, c call, entries int, ifRoutine transcript.Receipt) (transcript.Receipt, error) {
+func (s *Store) send(ctx context.Context, w *writer, c call, b *transcript.Batch, ifRoutine transcript.Receipt) (transcript.Receipt, error) {
 	start := time.Now()
 	w.permit = permit{}
 	reply, retried, err := s.do(ctx, c)
@@ -120,40 +143,52 @@ func (s *Store) send(ctx context.Context, w *writer, c call, entries int, ifRout
 		serverNow, _ := reply[0].ToInt64()
 		c.args = slices.Clone(c.args) // an attempt may outlive its timeout
 		c.args[argSentAt] = decimal(serverNow)
-		return s.send(ctx, w, c, entries, ifRoutine)
+		return s.send(ctx, w, c, b, ifRoutine)
 	}
-	r, short, err := decodeReceipt(reply, entries, w.cipher)
-	if w.halfFree = !short; short {
+	r, memory, err := decodeReceipt(reply, len(b.Entries), w.cipher)
+	w.memory = memory
+	if memory.short {
 		s.room.Store(nil)
 		s.requestReclaim()
 	}
-	if err == nil {
-		w.permit = decodePermit(reply, r, start)
+	if err != nil {
+		return r, err
 	}
-	return r, err
+	w.permit = decodePermit(reply, r, start)
+	w.permit.chat = b.Chat
+	indexed := s.indexSoon(w.session, reply[len(reply)-1])
+	if indexed != nil && b.Writer == "" { // a server may list its user's sessions next
+		chans.Await(ctx, indexed)
+	}
+	return r, nil
 }
 
 func (s *Store) appendCall(w *writer, a *pending, at time.Time) (call, error) {
 	r, now := s.cfg.Retention, decimal(at.UnixMilli())
 	var flags []byte
+	var knownMax int64
 	if a.room != nil {
-		flags, r.MaxBytes = append(flags, 'h'), a.room.maxBytes
+		flags, knownMax = append(flags, 'h'), a.room.maxMemory
 	}
-	for i, set := range [...]bool{a.Claim, a.Unique, a.MarkLoss, a.Swap != nil, a.Signals(), a.Writer != ""} {
+	for i, set := range [...]bool{
+		a.Claim, a.Unique, a.MarkLoss, a.Swap != nil, a.Signals(), a.Writer != "",
+		a.Chat, r.Chats.AnyNumber, r.Chats.AnySize, a.wantsPermit,
+	} {
 		if set {
-			flags = append(flags, "cumwsr"[i])
+			flags = append(flags, "cumwsrtnzp"[i])
 		}
 	}
 	swap, err := w.cipher.swapArgs(w.session, a.Swap)
 	var id string
-	if err == nil && a.Seen.IsZero() {
+	if err == nil {
 		id, err = w.cipher.seal(fieldSession, []byte(w.session))
 	}
-	args := append(make([]string, 0, 18+len(a.Reported)+7*len(a.Entries)),
+	args := append(make([]string, 0, 21+len(a.Reported)+7*len(a.Entries)),
 		a.number, now, decimal(r.TTL.Milliseconds()), decimal(a.keepReceipt.Milliseconds()),
 		strconv.Itoa(r.MaxEntries), decimal(cmp.Or(r.MaxBytes, unlimited)), unsigned(a.Seen.Epoch), unsigned(a.Seen.Seq), string(flags),
 		w.channel, s.keyIDs, swap[0], swap[1], swap[2], now, strconv.Itoa(len(a.Reported)),
-		id, decimal(max(a.KeepUntil-at.UnixMilli(), 0)))
+		id, decimal(max(a.KeepUntil-at.UnixMilli(), 0)), decimal(r.Chats.TTL.Milliseconds()), decimal(int64(a.Tenant)),
+		decimal(knownMax))
 	args = append(args, a.Reported...)
 	for i := range a.Entries {
 		args = a.appendEntry(args, i)

@@ -1,28 +1,31 @@
 -- KEYS[6] holds the number and the reply of the writer's last append, so that a retry records nothing twice.
 -- They are followed by Valkey's maxmemory and the time at which INFO found half of it free, or 0. routine.lua leaves only the number.
--- ARGV: the eighteen values below, the reported IDs, and seven fields for each entry.
+-- ARGV: the twenty-one values below, the reported IDs, and seven fields for each entry.
 -- Returns {bounds, {number, kind} for each entry, the claimed commands, connections, state, the size limit, 1 if memory is short,
--- the permit for routine.lua or 0}, or {} if routine.lua has recorded the batch.
+-- the permit for routine.lua or 0, maxmemory, the result of unindexed}, or {} if routine.lua has recorded the batch.
 -- State is 0, 1 if earlier commands are still queued, 2 after a conflict, or 3 if there is no room for the entries.
 -- Kind is 0 for a recorded entry, 1 for a duplicate, and 2 for a duplicate of a claimed and unsettled command.
 local number, now, ttl, receipt_ttl = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3], tonumber(ARGV[4])
 local max_entries, max_bytes = tonumber(ARGV[5]), tonumber(ARGV[6])
 local seen_epoch, seen_seq, flags, channel, key_ids = tonumber(ARGV[7]), tonumber(ARGV[8]), ARGV[9], ARGV[10], ARGV[11]
 local swap_salt, swap_old, swap_new, sent_at = ARGV[12], ARGV[13], ARGV[14], tonumber(ARGV[15])
-local session, keep_ms = ARGV[17], tonumber(ARGV[18])
-local first_reported, first_entry = 19, 19 + tonumber(ARGV[16])
--- The flags: c claim, u unique, m mark a loss, w swap, s signal, r leave a receipt, h half of maxmemory has just been free.
+local session, keep_ms, chat_ms, tenant, known_max = ARGV[17], tonumber(ARGV[18]), tonumber(ARGV[19]), ARGV[20], tonumber(ARGV[21])
+local first_reported, first_entry = 22, 22 + tonumber(ARGV[16])
+-- The flags: c claim, u unique, m mark a loss, w swap, s signal, r leave a receipt, h half of known_max has just been free,
+-- t chat, n chats keep any number of entries, z chats keep any size, p a permit is wanted.
 local function flag(letter)
   return string.find(flags, letter, 1, true) ~= nil
 end
 local claim, unique, swap = flag('c'), flag('u'), flag('w')
 -- pin_ms is how long a writer has to read the commands that it has claimed.
 local pin_ms = 30000
+-- An entry stays for fresh_ms even if Valkey is short of memory, so that a client that keeps up receives it.
+local fresh_ms = 1000
 -- In recheck_ms, a Valkey can record a few megabytes in batches of at most small_batch bytes.
 local recheck_ms, small_batch = 100, 1024
 
 local previous = redis.call('GET', KEYS[6])
-local max, half_free_at = 0, flag('h') and now or 0
+local max, half_free_at = known_max, flag('h') and now or 0
 if tonumber(previous) then
   if tonumber(previous) >= number then
     return {}
@@ -59,7 +62,7 @@ if lost then
 end
 head = head or start(math.max(now, last_epoch + 1, seen_epoch + 1), ttl)
 encrypt(head, key_ids)
-if session ~= '' and head.newest == 0 then
+if head.newest == 0 then
   save_id(session)
 end
 weigh(head)
@@ -79,7 +82,12 @@ if lost and flag('m') then
   add('backend', 'loss', '', '', '{"reason":"transcript_lost"}', 0, ARGV[2])
   head.claimed = 1
   save(head)
-  extend(ttl)
+  extend(head, ttl)
+end
+local chat = head.chat or flag('t')
+local sized = not (chat and flag('z'))
+if chat and flag('n') then
+  max_entries = 2^50
 end
 
 local incoming, queues = 0, false
@@ -97,13 +105,15 @@ if math.abs(now - half_free_at) >= recheck_ms or incoming > small_batch then
 end
 
 -- One transcript gets an eighth of maxmemory. In the last quarter it gets a small share of what is left before the last eighth.
+-- A chat of any size is not trimmed here, so in the last quarter that share limits only its batch.
 local tight = used > max * 3 / 4
 local limit = max > 0 and math.min(max_bytes, max / 8) or max_bytes
 limit = math.max(1, math.floor(tight and math.min(limit, (max * 7 / 8 - used) / 256) or limit))
 
 -- finish leaves a receipt even if nothing was applied, so that a delayed copy has the same result.
 local function finish(state, outcomes, claimed, permit)
-  local reply = {bounds(head), outcomes, claimed, head.connections, state, limit, used > max / 2 and 1 or 0, permit or 0}
+  local reply = {bounds(head), outcomes, claimed, head.connections, state, limit, used > max / 2 and 1 or 0, permit or 0, max,
+    unindexed(head, now)}
   if flag('r') then -- a full Valkey rejects this only if the script has written nothing
     redis.pcall('SET', KEYS[6], cmsgpack.pack(number, reply, max, half_free_at), 'PX', receipt_ttl + clock_lead)
   end
@@ -125,14 +135,19 @@ if swap and swap_old ~= digest(head.connections) then
 end
 local swapped = swap and digest(swap_new) ~= swap_old
 
-local function make_room(bytes, keep, before)
-  trim(head, {
-    entries = max_entries, bytes = bytes, keep = math.min(keep, first_needed(head, now)), before = before, work = 2^20 + 2 * incoming,
-  })
+-- make_room drops the entries beyond max_entries. To get down to a size, it drops none from the number keep on, and none that
+-- was recorded after before.
+local function make_room(wanted, keep, before)
+  keep = math.min(keep, first_needed(head, now))
+  drop_while(head, max_entries, 2^20 + 2 * incoming, function(seq, bytes, _, at)
+    return head.newest + 1 - seq > max_entries or sized and bytes > wanted and seq < keep and at <= before
+  end)
 end
 
-local waiting = not claim and redis.call('ZCOUNT', commands, -head.newest, -head.claimed - 1) > 0
-if incoming > 0 and (tight or waiting and queues) then
+local waiting = not claim and head.claimed < head.newest and redis.call('ZCOUNT', commands, -head.newest, -head.claimed - 1) > 0
+if tight and incoming > limit then
+  return finish(3, {}, {})
+elseif sized and incoming > 0 and (tight or waiting and queues) then
   if incoming <= limit then
     make_room(limit - incoming, math.huge, tight and now - fresh_ms or math.huge)
   end
@@ -193,6 +208,9 @@ if claim then
   head.claimed = head.newest
 end
 save(head)
+if not head.tenant and tenant ~= '0' then
+  redis.call('HSET', meta, 'tenant', tenant)
+end
 if head.newest == newest_before then
   return finish(waiting and 1 or 0, outcomes, claimed)
 end
@@ -230,15 +248,24 @@ if oldest > head.run_end then -- an earlier release has trimmed
 end
 -- Trimming in steps spares most appends the work.
 local most_entries = max_entries + math.min(max_entries / 8, 100)
-if head.bytes > limit or head.newest + 1 - oldest > most_entries then
+if sized and head.bytes > limit or head.newest + 1 - oldest > most_entries then
   make_room(limit - math.min(limit / 8, 2^16), newest_before + 1, math.huge)
   oldest = bounds(head)[2]
 end
-if keep_ms > tonumber(ttl) then
+if chat and head.chat ~= chat_ms then
+  redis.call('HSET', meta, 'chat', chat_ms)
+end
+if head.chat and head.chat > chat_ms then -- the operator has set a TTL since
+  head.kept = nil
+  redis.call('HDEL', meta, 'kept')
+end
+keep_ms = math.max(keep_ms, chat and chat_ms or 0)
+if keep_ms > tonumber(ttl) and not head.kept then
+  head.kept = ''
   redis.call('HSET', meta, 'kept', '')
 end
-extend(math.max(keep_ms, tonumber(ttl)))
-if not claim or #claimed > 0 or used > max / 2 then
+extend(head, math.max(keep_ms, tonumber(ttl)))
+if not flag('p') or waiting or #claimed > 0 or used > max / 2 then
   return finish(waiting and 1 or 0, outcomes, claimed)
 end
 
@@ -246,4 +273,6 @@ local permit_ms = math.min(ttl / 100, (max == 0 or max >= 2^28) and 10 * recheck
 -- Another node's entries may be lost in a failover that this node does not notice, so it then checks the history each time.
 local shared = (redis.pcall('PUBSUB', 'NUMSUB', channel)[2] or 2) > 1
 redis.call('HSET', meta, 'permit', '')
-return finish(0, outcomes, claimed, {permit_ms, oldest - 1 + most_entries, shared and current_history or '', clock_lead, head.bytes})
+return finish(0, outcomes, claimed, {
+  permit_ms, oldest - 1 + most_entries, shared and current_history or '', clock_lead, head.bytes, sized and limit or 2^50,
+})

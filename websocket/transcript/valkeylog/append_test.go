@@ -30,7 +30,7 @@ func callAt(t *testing.T, s *Store, session string, b transcript.Batch, now time
 // mustSend sends the call of a batch with one entry.
 func mustSend(t *testing.T, s *Store, session string, c call) transcript.Receipt {
 	t.Helper()
-	r, err := s.send(t.Context(), s.writerOf(writerID{session, "w"}), c, 1, transcript.Receipt{})
+	r, err := s.send(t.Context(), s.writerOf(writerID{session, "w"}), c, new(batch(event("e", ""))), transcript.Receipt{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,10 +120,7 @@ func TestRoutineAppendsSkipTheChecksWithTheSameResults(t *testing.T) {
 				t.Fatalf("batch %d, %+v: %+v", i, b, results)
 			}
 		}
-		stats, _ := server.Do("INFO", "commandstats").ToString()
-		_, stats, _ = strings.Cut(stats, "cmdstat_time:calls=")
-		stats, _, _ = strings.Cut(stats, ",")
-		if checked, _ := strconv.Atoi(stats); checked < batches || 2*batches-checked < batches/5 {
+		if checked := calls(server, "time"); checked < batches || 2*batches-checked < batches/5 {
 			t.Errorf("%d of %d appends were checked", checked, 2*batches)
 		}
 	}

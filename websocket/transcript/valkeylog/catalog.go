@@ -29,21 +29,28 @@ const (
 )
 
 // maxStats is how many transcripts are described at once. The appends on the connection wait behind them.
-const maxStats = 32
+const maxStats = 128
 
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
 // Stat implements transcript.Catalog.
 func (s *Store) Stat(ctx context.Context, key transcript.Key) (transcript.Summary, error) {
-	reply, _, err := s.do(ctx, call{script: s.stat, keys: s.keysOf(key), attempts: openAttempts})
+	summary, _, err := s.describe(ctx, key)
+	return summary, err
+}
+
+// describe also reports whether the transcript would outlive its entry in the index of users.
+func (s *Store) describe(ctx context.Context, key transcript.Key) (_ transcript.Summary, unindexed bool, _ error) {
+	reply, _, err := s.do(ctx, call{s.stat, s.keysOf(key), []string{decimal(time.Now().UnixMilli())}, openAttempts})
 	if err != nil {
-		return transcript.Summary{}, fmt.Errorf("describe transcript: %w", err)
+		return transcript.Summary{}, false, fmt.Errorf("describe transcript: %w", err)
 	}
 	if len(reply) == 0 {
-		return transcript.Summary{}, nil
+		return transcript.Summary{}, false, nil
 	}
 	var d decoder
-	reply = d.exactly(6, reply)
+	reply = d.exactly(7, reply)
+	unindexed = d.number(reply[6]) > 0
 	expires := time.Now().Add(time.Duration(d.number(reply[3])) * time.Millisecond)
 	updated := expires.Add(-s.cfg.Retention.TTL - time.Duration(d.number(reply[4]))*time.Millisecond)
 	if recorded := d.number(reply[5]); recorded != 0 {
@@ -56,7 +63,7 @@ func (s *Store) Stat(ctx context.Context, key transcript.Key) (transcript.Summar
 		id, _ := cipher{s.ring, key}.open(fieldSession, sealed) // without its key, the transcript is still listed
 		summary.Session = string(id)
 	}
-	return summary, d.err
+	return summary, unindexed, d.err
 }
 
 // ReadKey implements transcript.Catalog.
@@ -93,18 +100,24 @@ func (s *Store) List(ctx context.Context, cursor string, limit int) (page []tran
 // statAll describes those of some transcripts that exist.
 func (s *Store) statAll(ctx context.Context, keys []transcript.Key) ([]transcript.Summary, error) {
 	all := make([]transcript.Summary, len(keys))
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(maxStats)
-	for i, key := range keys {
-		group.Go(func() (err error) {
-			all[i], err = s.Stat(ctx, key)
-			return err
-		})
-	}
-	if err := group.Wait(); err != nil {
+	err := inParallel(ctx, len(keys), func(ctx context.Context, i int) (err error) {
+		all[i], err = s.Stat(ctx, keys[i])
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(all, func(t transcript.Summary) bool { return t.Epoch == 0 }), nil
+}
+
+// inParallel calls f for each number below n, until one call fails.
+func inParallel(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxStats)
+	for i := range n {
+		group.Go(func() error { return f(ctx, i) })
+	}
+	return group.Wait()
 }
 
 // Finder returns the operations with which a node finds transcripts for other regions. Other programs cannot use them.

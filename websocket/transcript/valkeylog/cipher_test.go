@@ -100,7 +100,7 @@ func TestEarlierReleaseOpensOnlyPlainTranscripts(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := startWith(t, server.URL(), lasting)
-	withJumps := "local reply = (function() " + string(source) + " end)() table.insert(reply[1], '') return reply" // for decodeState
+	withJumps := "local reply = (function() " + string(source) + " end)() table.insert(reply[1], '') reply[5] = 0 return reply" // for decodeState
 	released := call{script: valkey.NewLuaScript(withJumps), keys: s.keysOf(transcript.KeyOf("s"))[:3], args: []string{"1", "60000", "s"}}
 	mustAppend(t, s, "s", batch(command("c", "plain")))
 	want := mustOpen(t, s, "s")
@@ -132,7 +132,11 @@ func TestExpiredTranscriptsLeaveNoKey(t *testing.T) {
 	}
 	keys, _ := server.Do("KEYS", "*").AsStrSlice()
 	for _, key := range keys {
-		if ttl, _ := server.Do("PTTL", key).AsInt64(); ttl == -1 || ttl > 1000 {
+		longest := time.Second
+		if strings.Contains(key, ":user:") {
+			longest = indexMargin + 2*time.Second
+		}
+		if ttl, _ := server.Do("PTTL", key).AsInt64(); ttl == -1 || (ttl > longest.Milliseconds() && key != "aqueduct:ws:indexed") {
 			t.Errorf("the key %s has the TTL %d ms", key, ttl)
 		}
 	}

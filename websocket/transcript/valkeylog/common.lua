@@ -13,7 +13,11 @@
 --            keys                         the IDs of the encryption keys that a writer must have
 --            renewed, renewed_at          the milliseconds that renewals have added to the TTL, and the cursor at which they did
 --            history, jumps, history_epoch  history() at the last entry, Bounds.Jumps, and their epoch. Earlier releases omit them
---            kept                         exists once Batch.KeepUntil has lengthened the TTL, which then never shrinks
+--            kept                         exists once Batch.KeepUntil or Batch.Chat has lengthened the TTL, which then never shrinks
+--            chat                         exists in a chat, with the ChatRetention.TTL of its last entry in milliseconds
+--            tenant, read                 Batch.Tenant, and the cursor of MarkRead
+--            updated                      the Unix millisecond of the last entry, if all have been trimmed
+--            indexed                      the Unix millisecond until which the index of users has the transcript
 --            permit                       exists while routine.lua may run
 -- KEYS[3]  a sorted set of command IDs, scored with the sequence number, which is negative until the command is settled.
 --          An entry of a Unique batch is a settled member too, with the byte 255 and its type before its ID.
@@ -42,10 +46,12 @@ end
 local function load()
   local last = redis.call('XREVRANGE', stream, '+', '-', 'COUNT', 1)[1]
   local fields = redis.call('HMGET', meta, 'epoch', 'newest', 'claimed', 'connections', 'run_epoch', 'run_first', 'run_end',
-    'bytes', 'weighed', 'pin', 'pin_writer', 'pin_until', 'keys', 'history_epoch', 'history', 'jumps')
+    'bytes', 'weighed', 'pin', 'pin_writer', 'pin_until', 'keys', 'history_epoch', 'history', 'jumps',
+    'kept', 'chat', 'tenant', 'indexed')
   local head = {
     epoch = tonumber(fields[1]), newest = tonumber(fields[2]), claimed = tonumber(fields[3]), connections = fields[4] or '',
     pin = tonumber(fields[10]), pin_writer = fields[11], pin_until = tonumber(fields[12]), keys = fields[13] or '',
+    kept = fields[17], chat = tonumber(fields[18]), tenant = tonumber(fields[19]), indexed = tonumber(fields[20]),
   }
   local has_history = tonumber(fields[14]) == head.epoch
   head.history, head.jumps = has_history and fields[15] or '', has_history and fields[16] or ''
@@ -75,13 +81,19 @@ local function save_history(head)
 end
 
 -- extend makes all keys of the transcript expire together.
-local function extend(ttl)
-  if redis.call('HEXISTS', meta, 'kept') == 1 then
+local function extend(head, ttl)
+  if head.kept then
     ttl = math.max(tonumber(ttl), redis.call('PTTL', meta))
   end
   for _, key in ipairs({stream, meta, commands, encrypted and KEYS[1] or nil}) do
     redis.call('PEXPIRE', key, ttl)
   end
+end
+
+-- unindexed returns the remaining TTL if the transcript would outlive its entry in the index of users, and otherwise 0.
+local function unindexed(head, now)
+  local ttl = redis.call('PTTL', meta)
+  return (head.indexed or 0) < now + ttl and math.max(ttl, 1) or 0
 end
 
 -- renewed returns the milliseconds that renewals have added since the last entry.
@@ -99,9 +111,9 @@ local function start(epoch, ttl)
   }
   save(head)
   save_history(head)
-  redis.call('HDEL', meta, 'pin')
+  redis.call('HDEL', meta, 'pin', 'kept', 'chat', 'updated')
   redis.call('UNLINK', stream, commands)
-  extend(ttl)
+  extend(head, ttl)
   return head
 end
 

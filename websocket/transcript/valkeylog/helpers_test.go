@@ -1,8 +1,10 @@
 package valkeylog
 
 import (
+	"context"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -71,4 +73,14 @@ func payloads(t *testing.T, s *Store, session string) (joined string) {
 		joined += string(e.Payload)
 	}
 	return joined
+}
+
+// runUntilStopped calls run until stop is called or the test ends.
+func runUntilStopped(t *testing.T, run func(context.Context) error) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error)
+	go func() { done <- run(ctx) }()
+	stop = sync.OnceFunc(func() { cancel(); <-done })
+	t.Cleanup(stop)
+	return stop
 }

@@ -1,5 +1,5 @@
 -- ARGV: the time in milliseconds, the TTL in milliseconds, the IDs of the caller's encryption keys, the session ID.
--- Returns {bounds, the number of queued commands, the claimed and unsettled commands, connections}.
+-- Returns {bounds, the number of queued commands, the claimed and unsettled commands, connections, the result of unindexed}.
 local key_ids, session = ARGV[3], ARGV[4]
 local missing_key = check_keys(key_ids)
 if missing_key then
@@ -15,4 +15,5 @@ if not head then
 end
 encrypt(head, key_ids)
 save_id(session)
-return {bounds(head), #unsettled(head.claimed, head.newest), unsettled(0, head.claimed), head.connections}
+return {bounds(head), #unsettled(head.claimed, head.newest), unsettled(0, head.claimed), head.connections,
+  unindexed(head, tonumber(ARGV[1]))}

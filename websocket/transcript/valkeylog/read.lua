@@ -5,7 +5,8 @@ local head = load()
 if not head then
   return {{0, 0, 0, 0, ''}, {}, ''}
 end
-local entries = {}
+local entries, retained = {}, bounds(head)
+after = math.max(after, retained[2] - 1) -- all entries may be trimmed
 -- Small steps keep large payloads from being copied in vain.
 while epoch == head.epoch and after < head.newest and #entries < limit and room > 0 do
   local step = redis.call('XRANGE', stream, cursor(epoch, after + 1), '+', 'COUNT', math.min(8, limit - #entries))
@@ -17,4 +18,4 @@ while epoch == head.epoch and after < head.newest and #entries < limit and room 
     end
   end
 end
-return {bounds(head), entries, head.connections}
+return {retained, entries, head.connections}

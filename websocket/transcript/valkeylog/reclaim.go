@@ -17,37 +17,91 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
+// Budget is the bytes that transcripts may take on a server without maxmemory.
+const Budget = 512 << 20
+
 const (
-	// reclaimPause is the shortest time between two passes over the transcripts.
+	// reclaimPause is the shortest time between two checks of the servers' memory.
 	reclaimPause = 100 * time.Millisecond
-	// idleAge is how long after its last entry a transcript may be deleted to make room. A younger one only loses entries, so that
-	// a client that has them all can still resume.
-	idleAge = 10 * time.Minute
+	// reclaimPoll is the longest, while transcripts may have to yield to other data or still exceed their room.
+	reclaimPoll = 5 * time.Second
+	// checkBytes is how much the store writes between two checks.
+	checkBytes = 256 << 10
 )
 
-// requestReclaim starts a pass, or another after the one that is running.
+// serverMemory is the result of memory.lua. It is zero for a replica.
+type serverMemory struct {
+	used, maxMemory int64
+	rejects         bool // writes fail at maxMemory
+}
+
+// limit returns the use of memory at which transcripts may exceed their room.
+func (m serverMemory) limit() int64 { return cmp.Or(m.maxMemory/2, Budget) }
+
+// room returns the bytes to which transcripts of some size are trimmed. That is a little below the limit, so that passes
+// are rare. However much other data there is, transcripts keep an eighth of the rest.
+func (m serverMemory) room(transcripts int64) int64 {
+	room := m.limit() / 10 * 9
+	if !m.rejects {
+		return room
+	}
+	other := max(m.used-transcripts, 0)
+	return max(room-other, (m.maxMemory-other)/8, 0)
+}
+
+// pass is how a server was left by the last pass over its transcripts.
+type pass struct {
+	used, written int64
+	// slack is by how much either may grow before the next pass. It is 0 while the transcripts exceed their room.
+	slack int64
+}
+
+// reclaimer belongs to the goroutine of runReclaim.
+type reclaimer struct {
+	*Store
+	passes map[string]pass // by server
+	polls  bool            // a check is due even if the store writes nothing
+}
+
+// requestReclaim starts a check, or another after the one that is running.
 func (s *Store) requestReclaim() {
 	chans.Notify(s.short)
 }
 
-// runReclaim frees memory on request until ctx ends.
+func (s *Store) countWritten(payloads []string) {
+	var n int64
+	for _, payload := range payloads {
+		n += int64(entryOverhead + len(payload))
+	}
+	if total := s.written.Add(n); total/checkBytes != (total-n)/checkBytes {
+		s.requestReclaim()
+	}
+}
+
+// runReclaim keeps the transcripts within their room until ctx ends.
 func (s *Store) runReclaim(ctx context.Context) {
+	r := reclaimer{Store: s, passes: make(map[string]pass)}
 	for {
-		if !chans.Await(ctx, s.short) {
-			return
-		}
 		began := time.Now()
-		freed, err := s.reclaim(ctx)
+		freed, err := r.reclaim(ctx)
 		if err != nil && ctx.Err() == nil {
 			s.warn("cannot trim websocket transcripts", "error", err)
 		} else if freed > 0 {
-			s.warn("trimmed the oldest websocket transcripts to leave half of Valkey's maxmemory free", "bytes", freed)
+			s.warn("Valkey is short of room; trimmed the oldest entries of websocket transcripts", "bytes", freed)
 		}
 		pause := time.Since(began)
-		if freed == 0 { // Other data fills the server, so every append requests a pass.
+		if freed <= 0 { // other data fills the server, so every append requests a check
 			pause *= 4
 		}
-		if !ctxtime.Sleep(ctx, max(pause, reclaimPause)) {
+		ctxtime.Sleep(ctx, max(pause, reclaimPause))
+		var poll <-chan time.Time
+		if r.polls {
+			poll = time.After(reclaimPoll)
+		}
+		select {
+		case <-s.short:
+		case <-poll:
+		case <-ctx.Done():
 			return
 		}
 	}
@@ -60,118 +114,129 @@ func (s *Store) warn(message string, args ...any) {
 	}
 }
 
-// MaxMemory returns the sum of the primaries' maxmemory, which is 0 if they have none.
-func (s *Store) MaxMemory(ctx context.Context) (total int64, err error) {
-	servers, err := s.servers(ctx)
-	for server := range maps.Values(servers) {
-		_, maxMemory, err := s.memoryOf(ctx, server)
-		if err != nil {
-			return 0, err
-		}
-		total += maxMemory
-	}
-	return total, err
-}
-
 func (s *Store) servers(ctx context.Context) (map[string]valkey.Client, error) {
 	return link.Do(ctx, s.cfg.Link, func(_ context.Context, c valkey.Client) (map[string]valkey.Client, error) { return c.Nodes(), nil })
 }
 
-// reclaim makes one pass over each primary, and returns the bytes that it has freed.
-func (s *Store) reclaim(ctx context.Context) (freed int64, err error) {
-	servers, err := s.servers(ctx)
-	for server := range maps.Values(servers) {
-		n, failure := s.reclaimServer(ctx, server)
+// reclaim checks each primary, and returns the bytes that it has freed.
+func (r *reclaimer) reclaim(ctx context.Context) (freed int64, err error) {
+	servers, unreachable := r.servers(ctx) // the link logs that, and the next appends ask again
+	r.polls = r.polls && unreachable != nil
+	for name, server := range servers {
+		n, failure := r.reclaimServer(ctx, name, server)
 		freed, err = freed+n, errors.Join(err, failure)
 	}
 	return freed, err
 }
 
-// excess returns how many bytes of transcripts to free on a server that uses more than half of its maxmemory. The aim is a little
-// below the half, so that passes are rare. However much other data there is, transcripts keep an eighth of the rest.
-func excess(transcripts, used, maxMemory int64) int64 {
-	other := max(used-transcripts, 0)
-	return transcripts - max(maxMemory/100*45-other, (maxMemory-other)/8, 0)
-}
-
-// reclaimServer trims the transcripts that were written longest ago. Nodes that do so at the same time choose the same ones.
-func (s *Store) reclaimServer(ctx context.Context, server valkey.Client) (freed int64, err error) {
-	if used, maxMemory, err := s.memoryOf(ctx, server); err != nil || used <= maxMemory/2 {
+// reclaimServer makes a pass if one is due. Nodes that do so at the same time choose the same entries.
+func (r *reclaimer) reclaimServer(ctx context.Context, name string, server valkey.Client) (freed int64, _ error) {
+	m, err := r.memoryOf(ctx, server)
+	r.polls = r.polls || (m.rejects && m.used > m.maxMemory/8)
+	last, written := r.passes[name], r.written.Load()
+	grown := max(m.used-last.used, written-last.written)
+	if err != nil || m.used <= m.limit() || grown < last.slack {
 		return 0, err
 	}
-	all, total, err := s.weighAll(ctx, server)
+	all, m, err := r.weigh(ctx, server)
 	if err != nil {
 		return 0, err
 	}
-	used, maxMemory, err := s.memoryOf(ctx, server) // again, because weighing takes time
-	if err != nil || used <= maxMemory/2 {
-		return 0, err
+	total := transcript.TotalBytes(all)
+	room := m.room(total)
+	if m.used > m.limit() && total > room {
+		freed, err = transcript.MakeRoom(ctx, all, transcript.Room{Bytes: room}, r.TTL(), r.applyCut)
 	}
-	slices.SortFunc(all, func(a, b weight) int { return cmp.Compare(a.expires, b.expires) })
-	for goal := excess(total, used, maxMemory); freed < goal && len(all) > 0; {
-		w := &all[0]
-		after, err := s.shrink(ctx, w.key, max(w.bytes-(goal-freed), 0))
-		if err == nil && after.bytes < w.bytes { // one call does a bounded amount of work
-			freed, w.bytes = freed+w.bytes-after.bytes, after.bytes
-		} else {
-			all = all[1:]
-		}
+	next := pass{used: m.used - freed, written: written, slack: room / 16}
+	if total-freed > room+next.slack {
+		next.slack, r.polls = 0, true
 	}
-	return freed, nil
+	r.passes[name] = next
+	return freed, err
 }
 
-// memoryOf returns the result of memory.lua, or zeros for a replica.
-func (s *Store) memoryOf(ctx context.Context, server valkey.Client) (used, maxMemory int64, err error) {
+// FreeBytes returns how many more bytes of transcripts fit before any are trimmed, if they spread evenly over the shards.
+func (s *Store) FreeBytes(ctx context.Context) (int64, error) {
+	servers, err := s.servers(ctx)
+	var free []int64
+	for server := range maps.Values(servers) {
+		all, m, err := s.weigh(ctx, server)
+		if err != nil {
+			return 0, err
+		}
+		if total := transcript.TotalBytes(all); m.used > 0 {
+			free = append(free, m.room(total)-total)
+		}
+	}
+	if len(free) == 0 {
+		return 0, err
+	}
+	return slices.Min(free) * int64(len(free)), nil
+}
+
+func (s *Store) memoryOf(ctx context.Context, server valkey.Client) (serverMemory, error) {
 	reply, err := link.Do(ctx, s.cfg.Link, func(ctx context.Context, _ valkey.Client) ([]int64, error) {
 		if replica, err := isReplica(ctx, server); err != nil || replica {
 			return nil, err
 		}
 		return s.memory.Exec(ctx, server, nil, nil).AsIntSlice()
 	})
-	if err != nil || len(reply) != 2 {
-		return 0, 0, err
+	if err != nil || len(reply) != 3 {
+		return serverMemory{}, err
 	}
-	return reply[0], reply[1], nil
+	return serverMemory{rejects: reply[0] > 0, maxMemory: reply[1], used: reply[2]}, nil
 }
 
-// weight is the size of a transcript, and the Unix millisecond in which it expires.
-type weight struct {
-	key            transcript.Key
-	bytes, expires int64
-}
-
-// weighAll returns the transcripts of a server and their total size. It skips one that is damaged or whose slot is moving.
-func (s *Store) weighAll(ctx context.Context, server valkey.Client) (all []weight, total int64, err error) {
-	for cursor := uint64(0); ; {
+// weigh returns the transcripts of a primary, and its memory afterwards. It skips a transcript that is damaged or whose
+// slot is moving.
+func (s *Store) weigh(ctx context.Context, server valkey.Client) (all []transcript.Usage, _ serverMemory, _ error) {
+	if m, err := s.memoryOf(ctx, server); err != nil || m.used == 0 {
+		return nil, m, err
+	}
+	seen := make(map[transcript.Key]bool) // SCAN may repeat a key
+	for cursor, first := uint64(0), true; first || cursor != 0; first = false {
 		from := cursor
 		step, err := link.Do(ctx, s.cfg.Link, func(ctx context.Context, _ valkey.Client) (scanned, error) {
 			return s.scanServer(ctx, server, from, maxScanCount)
 		})
+		page := make([]transcript.Usage, len(step.keys))
+		err = errors.Join(err, inParallel(ctx, len(page), func(ctx context.Context, i int) (err error) {
+			if page[i], err = s.applyCut(ctx, transcript.Cut{Key: step.keys[i]}); link.Refuses(err) {
+				return nil
+			}
+			return err
+		}))
 		if err != nil {
-			return nil, 0, err
+			return nil, serverMemory{}, err
 		}
-		for _, key := range step.keys {
-			if w, err := s.shrink(ctx, key, unlimited); err == nil {
-				all, total = append(all, w), total+w.bytes
-			} else if !link.Refuses(err) {
-				return nil, 0, err
+		for _, u := range page {
+			if u.Overhead > 0 && !seen[u.Key] {
+				all, seen[u.Key] = append(all, u), true
 			}
 		}
-		if cursor = step.next.cursor; cursor == 0 {
-			return all, total, nil
-		}
+		cursor = step.next.cursor
 	}
+	m, err := s.memoryOf(ctx, server)
+	return all, m, err
 }
 
-// shrink trims a transcript towards a size, and returns its weight afterwards.
-func (s *Store) shrink(ctx context.Context, key transcript.Key, bytes int64) (weight, error) {
-	now, r := time.Now().UnixMilli(), s.cfg.Retention
-	args := []string{decimal(now), decimal(bytes), strconv.Itoa(r.MaxEntries), decimal((r.TTL - idleAge).Milliseconds())}
-	reply, err := s.attempt(ctx, call{script: s.trim, keys: s.keysOf(key), args: args})
-	if err != nil {
-		return weight{}, err
+// applyCut is a transcript.CutFunc. The zero Cut of a key drops nothing.
+func (s *Store) applyCut(ctx context.Context, c transcript.Cut) (transcript.Usage, error) {
+	args := []string{
+		decimal(time.Now().UnixMilli()), strconv.Itoa(s.cfg.Retention.MaxEntries), decimal(c.Leave), unsigned(c.First),
+		decimal(c.Before), decimal(c.UnreadBefore), strconv.FormatBool(c.Whole),
+		strconv.FormatBool(s.hasEarlierWriters()), // their script to read a transcript without entries never ends
+	}
+	reply, err := s.attempt(ctx, call{script: s.cut, keys: s.keysOf(c.Key), args: args})
+	if err != nil || len(reply) == 0 {
+		return transcript.Usage{}, err
 	}
 	var d decoder
-	reply = d.exactly(2, reply)
-	return weight{key: key, bytes: int64(d.number(reply[0])), expires: now + int64(d.number(reply[1]))}, d.err
+	reply = d.exactly(8, reply)
+	field := func(i int) int64 { return int64(d.number(reply[i])) }
+	u := transcript.Usage{
+		Key: c.Key, Tenant: transcript.Tenant(field(0)), Bytes: field(1), Overhead: field(2), Updated: field(3),
+		Oldest: transcript.EntryUsage{Seq: uint64(field(4)), Bytes: field(5), RecordedAt: field(6), Unread: field(7) == 1},
+	}
+	return u, d.err
 }

@@ -57,7 +57,9 @@ func TestManyTranscriptsLeaveRoomAndTheOldestAreTrimmed(t *testing.T) {
 	mustAppend(t, s, "waiting", batch(command("c", "not yet forwarded")))
 	first := mustAppend(t, s, "first", batch(event("e", kilobytes(300))))
 	for i := range 80 {
-		appendWhenRoom(t, s, strconv.Itoa(i), batch(event("e", kilobytes(300))))
+		e := event("e", kilobytes(300))
+		e.RecordedAt = int64(i + 1)
+		appendWhenRoom(t, s, strconv.Itoa(i), batch(e))
 		if used := usedMemory(server); used > maxMemory*7/8 {
 			t.Fatalf("Valkey uses %d bytes", used)
 		}
@@ -82,14 +84,23 @@ func TestManyTranscriptsLeaveRoomAndTheOldestAreTrimmed(t *testing.T) {
 	}
 }
 
-func TestIdleTranscriptIsDeletedWholeToMakeRoom(t *testing.T) {
+func TestOnlyAnEmptyTranscriptIsDeletedWhole(t *testing.T) {
 	server := startSmall(t)
 	s := startWith(t, server.URL(), lasting, newKey)
 	mustAppend(t, s, "s", claim(command("c", "")))
 	keys := s.keysOf(transcript.KeyOf("s"))
-	server.Do("PEXPIRE", keys[4], decimal((lasting.TTL - idleAge - time.Second).Milliseconds()))
-	if _, err := s.shrink(t.Context(), transcript.KeyOf("s"), 0); err != nil {
-		t.Fatal(err)
+	for _, c := range []transcript.Cut{{Whole: true}, {First: 1}, {Whole: true}} {
+		if n, _ := server.Do("EXISTS", keys[4]).AsInt64(); n != 1 {
+			t.Fatal("a transcript with an entry was deleted")
+		}
+		c.Key, c.Before = transcript.KeyOf("s"), time.Now().Add(time.Hour).UnixMilli()
+		u, err := s.applyCut(t.Context(), c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c.First == 1 && (u.Bytes != 0 || payloads(t, s, "s") != "") {
+			t.Errorf("the emptied transcript has %+v", u)
+		}
 	}
 	if n, _ := server.Do(append([]string{"EXISTS"}, keys...)...).AsInt64(); n != 0 {
 		t.Errorf("%d keys are left", n)
@@ -144,13 +155,5 @@ func TestTranscriptOfAnEarlierReleaseIsTrimmedByBytes(t *testing.T) {
 	mustAppend(t, s, "s", batch(event("e", "")))
 	if r := mustAppend(t, s, "s", batch(event("e", ""))); r.Epoch != 7 || r.Newest != 32 || r.Oldest < 10 || r.Oldest > 20 {
 		t.Errorf("the receipt is %+v", r)
-	}
-}
-
-func TestExcess(t *testing.T) {
-	for _, c := range []struct{ transcripts, other, want int64 }{{600, 0, 150}, {400, 200, 150}, {300, 600, 250}, {20, 600, -30}} {
-		if got := excess(c.transcripts, c.transcripts+c.other, 1000); got != c.want {
-			t.Errorf("%+v: got %d", c, got)
-		}
 	}
 }

@@ -1,8 +1,10 @@
--- Restarts the TTL of a transcript, if there is one. ARGV: the TTL in milliseconds.
+-- Restarts the TTL of a transcript, if there is one. ARGV: the TTL and the time, in milliseconds.
+-- Returns {the result of unindexed}.
 local head = load()
-if head then
-  local added = renewed(head) + math.max(0, tonumber(ARGV[1]) - redis.call('PTTL', meta))
-  extend(ARGV[1])
-  redis.call('HSET', meta, 'renewed', added, 'renewed_at', cursor(head.epoch, head.newest))
+if not head then
+  return {0}
 end
-return {}
+local added = renewed(head) + math.max(0, tonumber(ARGV[1]) - redis.call('PTTL', meta))
+extend(head, ARGV[1])
+redis.call('HSET', meta, 'renewed', added, 'renewed_at', cursor(head.epoch, head.newest))
+return {unindexed(head, tonumber(ARGV[2]))}

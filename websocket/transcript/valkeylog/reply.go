@@ -106,23 +106,29 @@ func (d *decoder) connections(m valkey.ValkeyMessage) string {
 
 func decodeState(reply []valkey.ValkeyMessage, c cipher) (transcript.State, error) {
 	d := decoder{cipher: c}
-	reply = d.exactly(4, reply)
+	reply = d.exactly(5, reply)
 	state := transcript.State{Bounds: d.bounds(reply[0]), Queued: int(d.number(reply[1])), Connections: d.connections(reply[3])}
 	state.Unanswered = d.commands(reply[2], state.Bounds)
 	return state, d.err
 }
 
-// decodeReceipt also reports whether Valkey is short of memory.
-func decodeReceipt(reply []valkey.ValkeyMessage, entries int, c cipher) (r transcript.Receipt, short bool, err error) {
+// memoryReport is what append.lua has found of Valkey's memory.
+type memoryReport struct {
+	short     bool // over half of maxMemory is in use
+	maxMemory int64
+}
+
+func decodeReceipt(reply []valkey.ValkeyMessage, entries int, c cipher) (r transcript.Receipt, memory memoryReport, err error) {
 	d := decoder{cipher: c}
-	reply = d.exactly(8, reply)
-	state, short := d.number(reply[4]), d.number(reply[6]) == 1
+	reply = d.exactly(10, reply)
+	state := d.number(reply[4])
+	memory = memoryReport{short: d.number(reply[6]) == 1, maxMemory: int64(d.number(reply[8]))}
 	if state == stateFull {
-		return r, short, fmt.Errorf("%w: Valkey is close to its maxmemory, or the session's queued commands fill its transcript", transcript.ErrFull)
+		return r, memory, fmt.Errorf("%w: Valkey is close to its maxmemory, or the session's queued commands fill its transcript", transcript.ErrFull)
 	}
 	r = transcript.Receipt{Bounds: d.bounds(reply[0]), Connections: d.connections(reply[3]), Conflict: state == stateConflict}
 	if r.Conflict {
-		return r, short, d.err
+		return r, memory, d.err
 	}
 	r.Waiting = state == stateWaiting
 	if limit := d.number(reply[5]); limit < unlimited {
@@ -135,7 +141,7 @@ func decodeReceipt(reply []valkey.ValkeyMessage, entries int, c cipher) (r trans
 		r.Outcomes[i] = transcript.Outcome{Seq: d.number(pair[0]), Duplicate: kind != outcomeRecorded, Unanswered: kind == outcomeUnanswered}
 	}
 	r.Claimed = d.commands(reply[2], r.Bounds)
-	return r, short, d.err
+	return r, memory, d.err
 }
 
 // decodePermit returns the permit in a reply that decodeReceipt has accepted, if there is one.
@@ -144,10 +150,11 @@ func decodePermit(reply []valkey.ValkeyMessage, r transcript.Receipt, sent time.
 		return permit{}
 	}
 	var d decoder
-	p := d.exactly(5, d.list(reply[7]))
+	p := d.exactly(6, d.list(reply[7]))
 	return permit{
 		from: sent, until: sent.Add(time.Duration(d.number(p[0])) * time.Millisecond), lastSeq: d.number(p[1]), history: d.text(p[2]),
-		clockLead: time.Duration(d.number(p[3])) * time.Millisecond, bytes: int64(d.number(p[4])), connections: d.text(reply[3]), receipt: r,
+		clockLead: time.Duration(d.number(p[3])) * time.Millisecond, bytes: int64(d.number(p[4])), maxBytes: int64(d.number(p[5])),
+		connections: d.text(reply[3]), receipt: r,
 	}
 }
 

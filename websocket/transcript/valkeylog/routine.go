@@ -21,6 +21,8 @@ const (
 type permit struct {
 	from, until time.Time
 	lastSeq     uint64        // the highest number that needs no trimming
+	maxBytes    int64         // the largest size that needs none
+	chat        bool          // the batch that got the permit has made the transcript a chat
 	connections string        // as they are stored
 	history     string        // Valkey's replication ID, if each batch must check it
 	clockLead   time.Duration // of this node over Valkey
@@ -36,7 +38,9 @@ func (p *permit) covers(b *transcript.Batch, failedAt time.Time) bool {
 	valid := time.Now().Before(p.until) && p.from.After(failedAt)
 	swaps := b.Swap != nil && (b.Swap.Old != r.Connections || b.Swap.New != r.Connections)
 	fits := len(b.Entries) > 0 && r.Newest+uint64(len(b.Entries)) <= p.lastSeq
-	return valid && fits && b.Claim && !swaps && b.KeepUntil == 0 && b.Seen == r.At(r.Newest)
+	keepsTTL := b.KeepUntil == 0 && (p.chat || !b.Chat)
+	follows := isGuests(b) || (b.Claim && b.Seen == r.At(r.Newest))
+	return valid && fits && !swaps && keepsTTL && follows
 }
 
 // routineCall returns the call of routine.lua for a batch, and the permit after it. It returns false if the batch needs append.lua.
@@ -46,21 +50,24 @@ func (s *Store) routineCall(w *writer, a *pending) (_ call, next permit, ok bool
 		return call{}, next, false
 	}
 	next = *p
+	seen := p.receipt.At(p.receipt.Newest)
 	r := &next.receipt
 	r.Outcomes = make([]transcript.Outcome, len(a.Entries))
 	entries := make([]string, 0, 8*len(a.Entries))
 	for i := range a.Entries {
-		e := &a.Entries[i]
 		r.Newest++
 		r.Outcomes[i].Seq = r.Newest
-		next.bytes += int64(entryOverhead + len(e.MessageID) + len(e.CausedBy) + len(a.payloads[i]))
+		next.bytes += a.entryBytes(i)
 		entries = a.appendEntry(append(entries, r.At(r.Newest).String()), i)
 	}
-	if next.bytes-p.bytes > smallBatch || r.MaxBytes > 0 && next.bytes > r.MaxBytes {
+	if next.bytes-p.bytes > smallBatch || next.bytes > p.maxBytes {
 		return call{}, next, false
 	}
-	added, settled, ok := indexChanges(&a.Batch)
-	var indexTTL, channel string
+	added, settled, ok := indexChanges(&a.Batch, seen.Seq)
+	var receiptTTL, indexTTL, channel string
+	if a.Writer != "" {
+		receiptTTL = decimal((a.keepReceipt + p.clockLead).Milliseconds())
+	}
 	if len(added) > 0 && !p.indexed {
 		indexTTL, next.indexed = decimal(s.TTL().Milliseconds()), true
 	}
@@ -68,8 +75,8 @@ func (s *Store) routineCall(w *writer, a *pending) (_ call, next permit, ok bool
 		channel = w.channel
 	}
 	args := slices.Concat([]string{
-		a.Seen.String(), unsigned(a.Seen.Seq + 1 - r.Oldest), p.connections, p.history, unsigned(r.Newest), decimal(next.bytes),
-		a.number, decimal((a.keepReceipt + p.clockLead).Milliseconds()), indexTTL, channel, strconv.Itoa(len(added)), strconv.Itoa(len(settled)),
+		seen.String(), unsigned(seen.Seq + 1 - r.Oldest), p.connections, p.history, unsigned(r.Newest), decimal(next.bytes),
+		a.number, receiptTTL, indexTTL, channel, strconv.Itoa(len(added)), strconv.Itoa(len(settled)),
 	}, added, settled, entries)
 	keys := []string{w.keys[0], w.keys[1], w.keys[2], w.keys[5]}
 	if len(s.ring) > 0 {
@@ -78,9 +85,9 @@ func (s *Store) routineCall(w *writer, a *pending) (_ call, next permit, ok bool
 	return call{script: s.routine, keys: keys, args: args}, next, ok
 }
 
-// indexChanges returns the score and member of each ID that a batch adds after its Seen, and the IDs that it settles. It returns
+// indexChanges returns the score and member of each ID that a batch adds after a number, and the IDs that it settles. It returns
 // false if a new ID has occurred earlier in the batch.
-func indexChanges(b *transcript.Batch) (added, settled []string, ok bool) {
+func indexChanges(b *transcript.Batch, seen uint64) (added, settled []string, ok bool) {
 	members := make([]string, 0, 4)
 	for i := range b.Entries {
 		e := &b.Entries[i]
@@ -89,7 +96,7 @@ func indexChanges(b *transcript.Batch) (added, settled []string, ok bool) {
 				settled = append(settled, id)
 			}
 		}
-		member, score := e.MessageID, int64(b.Seen.Seq)+int64(i)+1
+		member, score := e.MessageID, int64(seen)+int64(i)+1
 		switch {
 		case e.Direction == transcript.FromClient:
 			score = -score

@@ -36,7 +36,9 @@ for i = first_settled, first_entry - 1 do
   end
 end
 call('HSET', meta, 'newest', newest, 'claimed', newest, 'bytes', bytes, 'weighed', ARGV[#ARGV - 7])
-call('SET', receipt, number, 'PX', receipt_ttl)
+if receipt_ttl ~= '' then
+  call('SET', receipt, number, 'PX', receipt_ttl)
+end
 if channel ~= '' then
   call('PUBLISH', channel, '')
 end

@@ -4,9 +4,9 @@
 // repeated until its context ends. An append leaves a receipt, so that its repetition records nothing twice. An attempt that
 // arrives after the receipt may have expired is void.
 //
-// Transcripts leave room for other data in a Valkey that has a maxmemory and evicts nothing. One transcript keeps an eighth of it.
-// Once half is in use, the store trims the transcripts that were written longest ago. In the last quarter it records only small
-// transcripts, and in the last eighth none.
+// Transcripts take at most half of a server's maxmemory, or Budget if it has none. Beyond that the store trims them, as
+// transcript.MakeRoom describes. A server that evicts nothing needs room for other data, so there they also yield to that
+// data. In its last quarter the store records only small batches, and in the last eighth none.
 package valkeylog
 
 import (
@@ -46,8 +46,10 @@ var (
 	memoryLua string
 	//go:embed trim.lua
 	trimLua string
-	//go:embed reclaim.lua
-	reclaimLua string
+	//go:embed cut.lua
+	cutLua string
+	//go:embed mark.lua
+	markLua string
 	//go:embed renew.lua
 	renewLua string
 )
@@ -63,7 +65,7 @@ const (
 	unlimited = 1 << 50
 )
 
-// Config configures a Store. Only Keys and Logger are optional.
+// Config configures a Store. Link, Retention and Shards are required.
 type Config struct {
 	// Link stays the caller's to close, after Run has returned.
 	Link *link.Link
@@ -74,25 +76,31 @@ type Config struct {
 	Shards int
 	// Keys are random secrets, separated by commas. The first encrypts payloads, session IDs and connections, and any decrypts. The
 	// IDs, types and times of messages stay readable. A store without the key of a transcript returns an error.
-	Keys   string
-	Logger *slog.Logger
+	Keys string
+	// HasEarlierWriters reports whether a node of v0.13.0, which keeps no index of users, may be using the same keys.
+	HasEarlierWriters func() bool
+	Logger            *slog.Logger
 }
 
 // Store is a transcript.Store. Watch signals nothing unless Run is running.
 type Store struct {
-	cfg                                    Config
-	ring                                   keyring.Ring
-	keyIDs                                 string
-	open, append, read, stat, trim, memory *valkey.Lua
-	renew                                  *valkey.Lua
-	routine                                *valkey.Lua
-	writers                                sync.Map // writerID to *writer
-	shards                                 []*shard
-	appends                                atomic.Uint64        // numbers the appends
-	failedAt                               atomic.Int64         // the Unix nanosecond of the last failed attempt
-	room                                   atomic.Pointer[room] // for the appends without a writer
-	short                                  chan struct{}        // signals that Valkey is short of memory
-	warnings                               ratelog.Limiter
+	cfg    Config
+	ring   keyring.Ring
+	keyIDs string
+
+	open, append, routine, read, stat, renew, mark, cut, memory *valkey.Lua
+
+	writers  sync.Map // writerID to *writer
+	guests   guests
+	shards   []*shard
+	appends  atomic.Uint64        // numbers the appends
+	written  atomic.Int64         // their bytes
+	failedAt atomic.Int64         // the Unix nanosecond of the last failed attempt
+	room     atomic.Pointer[room] // for the appends without a writer
+	short    chan struct{}        // signals that Valkey may be short of memory
+	indexing sync.Map             // the set of sessions that indexSoon is adding
+	indexed  atomic.Bool          // the index of users is complete
+	warnings ratelog.Limiter
 }
 
 // New returns a store. It connects to nothing.
@@ -103,7 +111,8 @@ func New(cfg Config) *Store {
 		open:   valkey.NewLuaScript(commonLua + memoryLua + openLua),
 		append: valkey.NewLuaScript(commonLua + memoryLua + trimLua + appendLua), routine: valkey.NewLuaScript(routineLua),
 		read: valkey.NewLuaScript(commonLua + readLua), stat: valkey.NewLuaScript(commonLua + statLua), renew: valkey.NewLuaScript(commonLua + renewLua),
-		trim: valkey.NewLuaScript(commonLua + trimLua + reclaimLua), memory: valkey.NewLuaScript(memoryLua + "return {memory()}"),
+		cut: valkey.NewLuaScript(commonLua + trimLua + cutLua), memory: valkey.NewLuaScript(memoryLua + "return {memory()}"),
+		mark: valkey.NewLuaScript(commonLua + markLua),
 	}
 	for range cfg.Shards {
 		s.shards = append(s.shards, newShard(cfg.Link))
@@ -190,7 +199,11 @@ func (s *Store) Open(ctx context.Context, session string) (transcript.State, err
 	if err != nil {
 		return transcript.State{}, fmt.Errorf("open transcript: %w", err)
 	}
-	return decodeState(reply, c)
+	state, err := decodeState(reply, c)
+	if err == nil {
+		s.indexSoon(session, reply[len(reply)-1])
+	}
+	return state, err
 }
 
 // ShardOf implements transcript.Store.
@@ -206,8 +219,21 @@ func (s *Store) TTL() time.Duration { return s.cfg.Retention.TTL }
 
 // Renew implements transcript.Store.
 func (s *Store) Renew(ctx context.Context, session string) error {
-	args := []string{decimal(s.TTL().Milliseconds())}
-	_, _, err := s.do(ctx, call{s.renew, s.keysOf(transcript.KeyOf(session)), args, openAttempts})
+	args := []string{decimal(s.TTL().Milliseconds()), decimal(time.Now().UnixMilli())}
+	reply, _, err := s.do(ctx, call{s.renew, s.keysOf(transcript.KeyOf(session)), args, openAttempts})
+	if len(reply) == 1 {
+		s.indexSoon(session, reply[0])
+	}
+	return err
+}
+
+// MarkRead implements transcript.Store. Of two clients, the later one counts, so a result may become unread again.
+func (s *Store) MarkRead(ctx context.Context, session string, upTo protocol.Cursor) error {
+	return s.setInHead(ctx, transcript.KeyOf(session), "read", upTo.String())
+}
+
+func (s *Store) setInHead(ctx context.Context, key transcript.Key, field, value string) error {
+	_, _, err := s.do(ctx, call{s.mark, s.keysOf(key), []string{field, value}, openAttempts})
 	return err
 }
 

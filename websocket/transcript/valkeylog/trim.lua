@@ -1,7 +1,5 @@
 -- entry_overhead approximates the bytes of an entry beside its IDs and payload.
 local entry_overhead = 64
--- An entry stays for fresh_ms even if Valkey is short of memory, so that a client that keeps up receives it.
-local fresh_ms = 1000
 -- The IDs among the last known_ids entries outlive those entries, so that a command that is resent is not forwarded twice.
 local known_ids = 256
 
@@ -46,28 +44,34 @@ local function forget(head, oldest, max_entries)
   end
 end
 
--- trim drops the oldest entries until at most rule.entries and rule.bytes are left, or until it has dropped rule.work bytes.
--- To meet rule.bytes it drops no entry from the number rule.keep on, and none that was recorded after rule.before.
-local function trim(head, rule)
+-- entry_at returns the size, the time and the fields of an entry.
+local function entry_at(head, seq)
+  local fields = redis.call('XRANGE', stream, cursor(head.epoch, seq), '+', 'COUNT', 1)[1][2]
+  return entry_size(fields[6], fields[8], fields[10]), tonumber(fields[14]), fields
+end
+
+-- drop_while drops the oldest entry while drops(its number, the transcript's size, the results of entry_at) is true, and until it
+-- has dropped work bytes.
+local function drop_while(head, max_entries, work, drops)
   local first = bounds(head)[2]
-  local oldest, dropped = first, 0
-  while oldest <= head.newest and dropped < rule.work do
-    local too_many = head.newest + 1 - oldest > rule.entries
-    if not too_many and (head.bytes - dropped <= rule.bytes or oldest >= rule.keep) then
+  local oldest, dropped, last_at = first, 0, 0
+  while oldest <= head.newest and dropped < work do
+    local size, at, fields = entry_at(head, oldest)
+    if not drops(oldest, head.bytes - dropped, size, at, fields) then
       break
     end
-    local fields = redis.call('XRANGE', stream, cursor(head.epoch, oldest), '+', 'COUNT', 1)[1][2]
-    if not too_many and tonumber(fields[14]) > rule.before then
-      break
-    end
-    oldest, dropped = oldest + 1, dropped + entry_size(fields[6], fields[8], fields[10])
+    oldest, dropped, last_at = oldest + 1, dropped + size, at
   end
-  if oldest > first then
-    local left = head.newest + 1 - oldest
-    redis.call('XTRIM', stream, 'MAXLEN', left) -- the first write, because a full Valkey allows it and all that follow
-    head.bytes = left > 0 and math.max(head.bytes - dropped, left * entry_overhead) or 0
-    save(head)
-    extend_run(head, oldest)
-    forget(head, oldest, rule.entries)
+  if oldest == first then
+    return
   end
+  local left = head.newest + 1 - oldest
+  redis.call('XTRIM', stream, 'MAXLEN', left) -- the first write, because a full Valkey allows it and all that follow
+  head.bytes = left > 0 and math.max(head.bytes - dropped, left * entry_overhead) or 0
+  save(head)
+  if left == 0 then
+    redis.call('HSET', meta, 'updated', last_at)
+  end
+  extend_run(head, oldest)
+  forget(head, oldest, max_entries)
 end

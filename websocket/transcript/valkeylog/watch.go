@@ -24,12 +24,13 @@ const (
 	resubscribePause = 250 * time.Millisecond
 )
 
-// Run keeps the pub/sub connections, and trims transcripts when Valkey is short of memory, until ctx ends.
+// Run keeps the pub/sub connections and the index of users, and trims transcripts when Valkey is short of memory, until ctx ends.
 func (s *Store) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	for _, sh := range s.shards {
 		wg.Go(func() { sh.run(ctx) })
 	}
+	wg.Go(func() { s.keepIndex(ctx) })
 	s.runReclaim(ctx)
 	wg.Wait()
 	return nil

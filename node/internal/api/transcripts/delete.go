@@ -63,6 +63,7 @@ func (rd *Reader) deleteEverywhere(
 	if found, err = rd.Server.DeleteTranscript(limited, key); err != nil || scope == fanout.Node {
 		return found, nil, err
 	}
+	missed = rd.membersWithDisks(scope)
 	if rd.Peers != nil {
 		results, failed := exchange.AskAll(rd.Peers, func(id string) (peerDeletion, error) {
 			return exchange.Send(limited, rd.Peers, id, peerDeletePath, peerDeletion{Key: key})

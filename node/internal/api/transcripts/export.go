@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
@@ -76,6 +77,7 @@ func (rd *Reader) export(w http.ResponseWriter, r *http.Request) {
 	found, err := rd.Catalog.Stat(ctx, q.key)
 	newest := found.StreamID(found.At(found.Newest))
 	_, exists := found.Position(q.after)
+	_, forwarded := cluster.HopOf(r) // its sender asks the other members
 	switch held := found.Epoch != 0 && (q.after.IsZero() || q.after.Epoch == found.Epoch); {
 	case err != nil:
 		rd.storeFailed(w, r, err)
@@ -88,6 +90,9 @@ func (rd *Reader) export(w http.ResponseWriter, r *http.Request) {
 		rd.writeLines(w, r, found, q)
 	case hasPeers && !peersFirst && rd.Peers.ToTranscriptHolder(w, r, owner) != 0:
 	case q.scope == fanout.Fleet && rd.exportFromRegions(w, r):
+	case !forwarded && len(rd.membersWithDisks(q.scope)) > 0:
+		writeTemporary(w, fmt.Errorf("the transcript may be on nodes that have yet to move it to Valkey: %s",
+			strings.Join(rd.membersWithDisks(q.scope), ", ")))
 	case q.after.IsZero():
 		httpjson.Error(w, http.StatusNotFound, noTranscript)
 	default:

@@ -17,7 +17,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
-// peerListPath lists only the sessions of the node that serves it. It takes the parameters of GET /websocket/sessions.
+// peerListPath lists only the sessions of the node that serves it. It takes user_id, cursor and limit, and its
+// pages may have other users' sessions too.
 const peerListPath = "/internal/websocket/sessions"
 
 // Sizes of a page.
@@ -58,20 +59,25 @@ func (rd *Reader) list(w http.ResponseWriter, r *http.Request) {
 	case scope == fanout.Fleet:
 		rejectRequest(w, errors.New("scope must be node or region without user_id, got fleet"))
 	default:
-		rd.writePage(w, r, params, rd.pagesOf(scope))
+		rd.writePage(w, r, params, rd.pagesOf(scope, ""))
 	}
 }
 
 func (rd *Reader) listForPeer(w http.ResponseWriter, r *http.Request) {
-	rd.writePage(w, r, r.URL.Query(), rd.localPage)
+	rd.writePage(w, r, r.URL.Query(), rd.pagesOf(fanout.Node, r.URL.Query().Get("user_id")))
 }
 
-// pagesOf returns the sessions of this node, or else of its cluster.
-func (rd *Reader) pagesOf(scope fanout.Scope) pageFunc {
-	if scope == fanout.Node {
-		return rd.localPage
+// pagesOf returns the sessions of this node, or else of its cluster. With a user, it may omit those of other users.
+func (rd *Reader) pagesOf(scope fanout.Scope, user string) pageFunc {
+	return func(ctx context.Context, cursor string, limit int) (sessionPage, error) {
+		page, err := rd.localPage(ctx, user, cursor, limit)
+		page.Unreachable = append(page.Unreachable, rd.membersWithDisks(scope)...)
+		if err != nil || rd.Peers == nil || scope == fanout.Node {
+			return page, err
+		}
+		params := url.Values{"user_id": {user}, "cursor": {cursor}, "limit": {strconv.Itoa(limit)}}
+		return merge(append(rd.peerPages(ctx, params), page), limit), nil
 	}
-	return rd.clusterPage
 }
 
 // writePage responds with the page that the parameters select.
@@ -92,25 +98,23 @@ func (rd *Reader) writePage(w http.ResponseWriter, r *http.Request, params url.V
 }
 
 // localPage lists this node's catalog.
-func (rd *Reader) localPage(ctx context.Context, cursor string, limit int) (sessionPage, error) {
+func (rd *Reader) localPage(ctx context.Context, user, cursor string, limit int) (page sessionPage, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	found, next, err := rd.Catalog.List(ctx, cursor, limit)
-	page := sessionPage{Sessions: make([]session, len(found)), NextCursor: next}
+	var found []transcript.Summary
+	if user != "" {
+		found, page.NextCursor, err = rd.Catalog.ListUser(ctx, user, cursor, limit)
+	} else {
+		if rd.Migrating != nil && rd.Migrating() {
+			page.Unreachable = []string{"this node's disk"}
+		}
+		found, page.NextCursor, err = rd.Catalog.List(ctx, cursor, limit)
+	}
+	page.Sessions = make([]session, len(found))
 	for i, s := range found {
 		page.Sessions[i] = rd.sessionOf(s)
 	}
 	return page, err
-}
-
-// clusterPage lists the catalogs of all members.
-func (rd *Reader) clusterPage(ctx context.Context, cursor string, limit int) (sessionPage, error) {
-	page, err := rd.localPage(ctx, cursor, limit)
-	if err != nil || rd.Peers == nil {
-		return page, err
-	}
-	params := url.Values{"cursor": {cursor}, "limit": {strconv.Itoa(limit)}}
-	return merge(append(rd.peerPages(ctx, params), page), limit), nil
 }
 
 // peerPages asks all other members at once for their part of the page.

@@ -65,6 +65,11 @@ type Reader struct {
 	// the last key that it examined as its cursor.
 	Peers  Peers
 	SelfID string
+	// MembersWithDisks and Migrating are set only if the Catalog is in Valkey. They return the other members that have not
+	// moved all their transcripts there, and whether this node has not.
+	MembersWithDisks func() []string
+	Migrating        func() bool
+
 	Logger *slog.Logger
 
 	logLimit ratelog.Limiter
@@ -94,6 +99,14 @@ func (rd *Reader) Routes() []mux.Route {
 			route("POST "+peerDeletePath, mux.Peer, mux.NoUser, rd.deleteForPeer))
 	}
 	return routes
+}
+
+// membersWithDisks returns the members in a scope whose transcripts this node can neither list nor delete.
+func (rd *Reader) membersWithDisks(scope fanout.Scope) []string {
+	if rd.MembersWithDisks == nil || scope == fanout.Node {
+		return nil
+	}
+	return rd.MembersWithDisks()
 }
 
 // session is the JSON form of a transcript.Summary.

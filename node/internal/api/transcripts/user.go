@@ -37,8 +37,8 @@ type userRequest struct {
 	// Host, if it is not empty, selects only the sessions of that site.
 	Host  string
 	Scope fanout.Scope
-	// Delete deletes them all, and CountJobs only counts this node's PendingJobs. Otherwise Sessions gets those after
-	// the key After, at most one more than Limit.
+	// Delete deletes them all, and CountJobs only counts this node's PendingJobs and Unattributed.
+	// Otherwise Sessions gets those after the key After, at most one more than Limit.
 	Delete, CountJobs bool
 	After             string
 	Limit             int
@@ -135,6 +135,9 @@ func union(a, b []string) []string {
 // addSession adds one of the user's sessions to done, if the request selects it. The transcript of a site's first host
 // has that host in its state, and not in its ID.
 func (rd *Reader) addSession(ctx context.Context, q userRequest, s session, done *userRequest) {
+	if s.Key <= q.After {
+		return
+	}
 	if s.Route != "" && s.Host == "" {
 		id := sitesession.Address{Route: s.Route, User: s.UserID, Name: s.SessionID}.ID()
 		state, err := rd.Server.Apply(ctx, websocket.Change{Session: id})
@@ -147,18 +150,17 @@ func (rd *Reader) addSession(ctx context.Context, q userRequest, s session, done
 	if s.Host != "" {
 		done.addHosts(s.Route, s.Host)
 	}
-	if s.Key > q.After && (q.Host == "" || sitesession.HostName(q.Host) == s.Host) {
+	if q.Host == "" || sitesession.HostName(q.Host) == s.Host {
 		done.Sessions = append(done.Sessions, s)
 	}
 }
 
 func (rd *Reader) userForPeer(w http.ResponseWriter, r *http.Request) {
-	exchange.Serve(w, r, func(q userRequest) (_ userRequest, err error) {
-		if !q.CountJobs {
-			return rd.inRegion(r.Context(), q)
+	exchange.Serve(w, r, func(q userRequest) (userRequest, error) {
+		if q.CountJobs {
+			return rd.countHere(r.Context(), q.User, rd.Peers != nil)
 		}
-		q.PendingJobs, err = rd.PendingJobs(r.Context(), q.User)
-		return q, err
+		return rd.inRegion(r.Context(), q)
 	})
 }
 
@@ -192,26 +194,24 @@ func distinct(all []session) []session {
 	return slices.CompactFunc(all, func(a, b session) bool { return a.Key == b.Key && a.Epoch == b.Epoch })
 }
 
-// inRegion serves a request in this region, or only at this node. The stores have no index of users, so it reads their
-// whole catalogs.
+// inRegion serves a request in this region, or only at this node.
 func (rd *Reader) inRegion(ctx context.Context, q userRequest) (done userRequest, _ error) {
 	if q.Scope == fanout.Fleet {
 		q.Scope = fanout.Region
 	}
 	if q.Delete { // first, because a job that ends meanwhile writes a session that the pass may miss
-		if err := rd.countJobs(ctx, q, &done); err != nil {
+		if err := rd.countUncovered(ctx, q, &done); err != nil {
 			return done, err
 		}
 	}
 	for cursor, first := "", true; first || cursor != ""; first = false {
-		page, err := rd.pagesOf(q.Scope)(ctx, cursor, maxSessions)
+		page, err := rd.pagesOf(q.Scope, q.User)(ctx, cursor, maxSessions)
 		if err != nil {
 			return done, err
 		}
 		for _, s := range page.Sessions {
-			s.UserID = cmp.Or(s.UserID, sitesession.AddressOf(s.SessionID).User) // v0.12.0 lists only the ID
 			switch s.UserID {
-			case "":
+			case "": // the store has no index yet
 				done.Unattributed++
 			case q.User:
 				rd.addSession(ctx, q, s, &done)
@@ -229,21 +229,27 @@ func (rd *Reader) inRegion(ctx context.Context, q userRequest) (done userRequest
 	return done, err
 }
 
-// countJobs adds the jobs of the nodes in a request's scope to done.
-func (rd *Reader) countJobs(ctx context.Context, q userRequest, done *userRequest) error {
-	result, err := fanout.Ask(ctx, rd.Fleet, fanout.Request[int]{
+// countHere counts what a deletion leaves at this node. Of the nodes that share a store, only one counts its sessions.
+func (rd *Reader) countHere(ctx context.Context, user string, withSessions bool) (counts userRequest, err error) {
+	counts.PendingJobs, err = rd.PendingJobs(ctx, user)
+	if err == nil && withSessions {
+		counts.Unattributed, err = rd.Catalog.CountUnattributed(ctx)
+	}
+	return counts, err
+}
+
+// countUncovered adds the counts of the nodes in a request's scope to done.
+func (rd *Reader) countUncovered(ctx context.Context, q userRequest, done *userRequest) error {
+	result, err := fanout.Ask(ctx, rd.Fleet, fanout.Request[userRequest]{
 		Scope: q.Scope, Timeout: callTimeout,
-		Self: func(ctx context.Context) (int, error) { return rd.PendingJobs(ctx, q.User) },
-		Member: func(ctx context.Context, id string) (int, error) {
-			counted, err := exchange.Send(ctx, rd.Fleet.Members, id, peerUserPath, userRequest{User: q.User, CountJobs: true})
-			if errors.Is(err, errors.ErrUnsupported) { // v0.12.0 accepts no such jobs
-				err = nil
-			}
-			return counted.PendingJobs, err
+		Self: func(ctx context.Context) (userRequest, error) { return rd.countHere(ctx, q.User, true) },
+		Member: func(ctx context.Context, id string) (userRequest, error) {
+			return exchange.Send(ctx, rd.Fleet.Members, id, peerUserPath, userRequest{User: q.User, CountJobs: true})
 		},
 	})
-	for _, n := range result.All() {
-		done.PendingJobs += n
+	for _, counts := range result.All() {
+		done.PendingJobs += counts.PendingJobs
+		done.Unattributed += counts.Unattributed
 	}
 	done.Unreachable = fanout.Names(result.Missing)
 	return err

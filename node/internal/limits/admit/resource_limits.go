@@ -44,7 +44,7 @@ type Readings struct {
 	Memory   int64 // bytes in use by the process
 	Reserved int64 // bytes of request bodies that are being read, on top of Memory
 	DB       int64 // size of the store in bytes
-	History  int64 // the part of DB that finished jobs take only while there is room
+	History  int64 // the part of DB that finished jobs and transcripts take only while there is room
 	Admitted int64 // bytes of accepted jobs that DB may not include yet
 	// Free and Volume are the free and total bytes of the store's file system. Volume is 0 if they are unknown.
 	Free, Volume int64

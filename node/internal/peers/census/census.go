@@ -142,7 +142,7 @@ func (t *Table) others() []Entry {
 	entries := slices.Collect(maps.Values(t.entries))
 	t.mu.RUnlock()
 	slices.SortFunc(entries, func(a, b Entry) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Region, b.Region)) })
-	return slices.DeleteFunc(entries, func(e Entry) bool { return e.ID == t.ID && e.Region == t.Region })
+	return slices.DeleteFunc(entries, t.isSelf)
 }
 
 // members returns the entries of the other members, present or not.

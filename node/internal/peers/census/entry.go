@@ -29,6 +29,15 @@ const (
 	Dead                           // it is not merely cut off, so it uses no share of a limit
 )
 
+// TranscriptStore is where a node has its transcripts. v0.13.0 reports none.
+type TranscriptStore string
+
+// The kinds of TranscriptStore.
+const (
+	OnDisk    TranscriptStore = "disk" // also while they move to Valkey
+	NotOnDisk TranscriptStore = "other"
+)
+
 // Entry is a node's latest report, and what other nodes have found since. Times are in Unix ms.
 type Entry struct {
 	ID      string `json:"id"`
@@ -50,6 +59,8 @@ type Entry struct {
 	ResultsUntil     int64 `json:"results_until,omitempty"`
 	BatchesUntil     int64 `json:"batches_until,omitempty"`
 	TranscriptsUntil int64 `json:"transcripts_until,omitempty"`
+
+	TranscriptStore TranscriptStore `json:"transcript_store,omitempty"`
 
 	// LeftAt is when a member list first lacked the node after this report.
 	LeftAt     int64    `json:"left_at,omitempty"`

@@ -109,6 +109,12 @@ func (d *directory) replace(place string, list []uint64, began time.Time) {
 	})
 }
 
+func (d *directory) forget(place string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.places, place)
+}
+
 // find returns the entries for some sessions, and the places whose whole list is known.
 func (d *directory) find(keys []transcript.Key) (found []entry, listed []string) {
 	d.mu.Lock()
@@ -221,7 +227,7 @@ func (s *Service) serveDirectory(r *http.Request, m directoryMessage) (response 
 		list, err := s.directory.list(places, m.From)
 		return directoryMessage{List: list[:min(len(list), listPage)]}, err
 	}
-	if s.shared() && !strings.HasPrefix(m.Place, membership.RegionSeparator) {
+	if !strings.HasPrefix(m.Place, membership.RegionSeparator) && !s.hasOwnStore(m.Place) {
 		m.Place = s.NodeID
 	}
 	held, _ := s.directory.find(m.Keys)
@@ -258,7 +264,7 @@ func (l *lister) refresh(ctx context.Context) (doubled []transcript.Key) {
 		}
 		l.enrolledAt = time.Now()
 	}
-	if l.shared() && len(l.regionIDs()) == 0 {
+	if len(l.regionIDs()) == 0 && l.hasOnlyValkey() {
 		return nil
 	}
 	reads := l.dueReads(ctx)
@@ -269,10 +275,7 @@ func (l *lister) refresh(ctx context.Context) (doubled []transcript.Key) {
 		if !l.enroll(ctx) {
 			return nil
 		}
-		separate := l.regionIDs()
-		maps.DeleteFunc(lists, func(place string, _ []uint64) bool {
-			return !slices.Contains(separate, strings.TrimPrefix(place, membership.RegionSeparator))
-		})
+		maps.DeleteFunc(lists, func(place string, _ []uint64) bool { return !l.hasOwnStore(place) })
 	}
 	for _, place := range failed {
 		l.due[place] = time.Now().Add(listRetry)
@@ -312,8 +315,10 @@ func (l *lister) dueReads(ctx context.Context) map[string]func() ([]uint64, erro
 		plan(regionPlace(region), l.Regions, region, l.regions)
 	}
 	for _, id := range l.Members.PeerIDs() {
-		if !l.shared() {
+		if l.hasOwnStore(id) {
 			plan(id, l.Members, id, l.members)
+		} else {
+			l.directory.forget(id) // it may have moved its transcripts to Valkey
 		}
 	}
 	maps.DeleteFunc(l.due, func(place string, _ time.Time) bool { return !present[place] }) // it is read when it returns

@@ -129,7 +129,9 @@ func (s *Service) serveSearch(r *http.Request, m searchMessage) (response search
 		s.directory.replace(m.Emptied, nil, time.Now())
 	case m.WholeRegion && s.shared():
 		response.Answer = s.answerForRegion(m.Keys)
-		response.Answer.Copies, err = s.find(r.Context(), m.Keys)
+		var inValkey []transcriptmove.Copy
+		inValkey, err = s.find(r.Context(), m.Keys)
+		response.Answer.Copies = append(response.Answer.Copies, inValkey...)
 	case m.WholeRegion:
 		response.Answer, err = s.answerForRegion(m.Keys), s.Members.Settled()
 	default:
@@ -142,8 +144,12 @@ func (s *Service) answerForNode(ctx context.Context, keys []transcript.Key) (a a
 	a.Current = true
 	a.Intents = s.intents.among(keys)
 	a.Entries, a.Listed = s.directory.find(keys)
-	if s.shared() {
+	switch {
+	case s.hasOnlyValkey() && !s.Migrating():
 		return a, nil
+	case s.shared():
+		a.Copies, err = s.find(ctx, keys)
+		return a, err
 	}
 	records, _ := s.Disk()
 	a.Leaving = s.leaving()
@@ -199,10 +205,6 @@ func (s *Service) absentAreDead(members, regions answers) bool {
 // searchMembers also returns the former members, as silent. Members that share their store hide no transcripts.
 func (s *Service) searchMembers(keys ...transcript.Key) answers {
 	all := maps.Clone(s.members.search(keys...))
-	if s.shared() {
-		maps.DeleteFunc(all, func(_ string, a answer) bool { return !a.silentSince.IsZero() })
-		return all
-	}
 	for id, leftAt := range s.Members.Departures() {
 		if since, silent := s.members.silentSince(id); silent && since.Before(leftAt) {
 			leftAt = since
@@ -211,6 +213,7 @@ func (s *Service) searchMembers(keys ...transcript.Key) answers {
 			all[id] = answer{silentSince: leftAt, departed: true}
 		}
 	}
+	maps.DeleteFunc(all, func(id string, a answer) bool { return !a.silentSince.IsZero() && !s.hasOwnStore(id) })
 	return all
 }
 

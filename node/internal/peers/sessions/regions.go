@@ -22,14 +22,19 @@ func (s *Service) regionIDs() []string {
 	if enrolled == nil {
 		return ids
 	}
+	onDisks := s.diskRegions()
 	return slices.DeleteFunc(ids, func(region string) bool {
 		recently, ever := (*enrolled)[region]
-		return recently || ever && s.Regions.SocketPeer(region) == nil
+		shares := recently || (ever && s.Regions.SocketPeer(region) == nil)
+		return shares && !slices.Contains(onDisks, region)
 	})
 }
 
 // enroll updates what regionIDs returns, and reports whether Valkey has responded.
 func (s *Service) enroll(ctx context.Context) bool {
+	if _, alone := s.Regions.(Alone); alone {
+		return true
+	}
 	ctx, cancel := context.WithTimeout(ctx, regionTimeout)
 	defer cancel()
 	times, err := s.Enroll(ctx, s.Region)

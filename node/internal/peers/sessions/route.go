@@ -70,7 +70,7 @@ func (s *Service) Owner(r *http.Request, session string) (*websocket.Peer, error
 	}
 	h := handshakeOf(r, session)
 	h.inRegion = found == foundRegion
-	if s.shared() && !h.listed {
+	if !h.listed && s.hasOnlyValkey() {
 		return nil, nil //nolint:nilnil // this node
 	}
 	var to route
@@ -169,6 +169,8 @@ func (s *Service) routeUnfound(h handshake, members, regions answers) (route, er
 	case h.epoch != 0 && len(absent) > 0:
 		return route{}, unavailable(slices.Min(absent))
 	case fate == hidden, fate == unsure && h.isChange:
+		return route{}, unavailable(hider)
+	case fate == unsure && slices.Contains(s.diskMembers(), hider): // any member may be its home
 		return route{}, unavailable(hider)
 	case s.shared():
 		home = s.NodeID

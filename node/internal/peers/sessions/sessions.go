@@ -11,7 +11,7 @@
 // merges its transcript with the receiver's (merge.go).
 //
 // In Valkey, a region's members share their transcripts. Those never move, and only the regions with another
-// Valkey are searched (regions.go).
+// Valkey are searched (regions.go), and the nodes that have yet to change to it (disks.go).
 package sessions
 
 import (
@@ -39,6 +39,10 @@ type Config struct {
 	Catalog transcript.Catalog
 	// Enroll is valkeylog.Store.Enroll. It is set if Store is nil.
 	Enroll func(ctx context.Context, region string) (map[string]time.Time, error)
+	// OnDisks returns the other members and regions that have transcripts on a node's disk, and Migrating reports whether
+	// this node does. They are set if Store is nil.
+	OnDisks   func() (members, regions []string)
+	Migrating func() bool
 	// ApplyHere makes a change in this node's store.
 	ApplyHere func(context.Context, websocket.Change) (websocket.Applied, error)
 	// Members and Regions are Alone for a node that has none.

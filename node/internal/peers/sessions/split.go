@@ -98,7 +98,7 @@ func (s *Service) mend(ctx context.Context, keys []transcript.Key, splits map[tr
 		others := slices.Concat(
 			members.opening(key, func(id string) route { return route{member: id} }),
 			regions.opening(key, func(region string) route { return route{region: region} }))
-		others = slices.DeleteFunc(others, func(c located) bool { return c.member == s.NodeID })
+		others = slices.DeleteFunc(others, func(c located) bool { return s.isOwn(c, own.Epoch) })
 		mayReappear := absent || members.mayReopen(key) || regions.mayReopen(key)
 		if own.Session == "" || (len(others) == 0 && !mayReappear) {
 			delete(splits, key)

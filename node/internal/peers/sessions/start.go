@@ -129,7 +129,7 @@ func (s *Service) withRoute(ctx context.Context, h handshake, use func(route) er
 
 // isHere reports whether the members share a store that has a session. So it does if there is no other store.
 func (s *Service) isHere(ctx context.Context, key transcript.Key, h handshake) (bool, error) {
-	if !s.shared() || len(s.regionIDs()) == 0 {
+	if !s.shared() || (len(s.regionIDs()) == 0 && s.hasOnlyValkey()) {
 		return s.shared(), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)

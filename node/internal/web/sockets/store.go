@@ -3,27 +3,38 @@ package sockets
 import (
 	"cmp"
 	"context"
+	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/admit"
 	"github.com/aquifer-fleet/aquifer/websocket"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/pebblelog"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/valkeylog"
 )
 
 const (
-	// visitorStoreDivisor limits a visitor to a quarter of the half of the store that transcripts may take.
-	visitorStoreDivisor = 8
-	// unlimitedStoreBytes stands for the size of a store without a limit.
-	unlimitedStoreBytes = 8 << 30
+	// maxFloor bounds the room that transcripts keep on a large volume that something else fills.
+	maxFloor = 256 * admit.MB
+	// Below minLimit, not even an empty store takes a job. Such a limit is a mistake, so it deletes no chat.
+	minLimit = admit.MB
+	// unlimited is more than any disk has.
+	unlimited = math.MaxInt64 / 2
 )
 
-// Store is the transcript store of a node. Either Disk or Valkey is set.
+// Store is the transcript store of a node. Either Disk or Valkey is set, and Migration only with Valkey.
 type Store struct {
-	Disk   *pebblelog.Store
-	Valkey *valkeylog.Store
-	Gate   *admit.Gate
+	Disk      *pebblelog.Store
+	Valkey    *valkeylog.Store
+	Migration *Migration
+	Gate      *admit.Gate
+	// SetLimit is AQUIFER_DB_MAX_BYTES if that is a positive number. Space returns the free and total bytes of the volume.
+	SetLimit int64
+	Space    func() (free, volume int64, err error)
+
+	forMinimum atomic.Int64 // of the last DiskRoom
 }
 
 // Admit rejects a socket while the node is over its memory limit, or over its disk limit if transcripts are on disk.
@@ -40,11 +51,48 @@ func (s *Store) Admit() *websocket.OverloadError {
 	}
 }
 
-// CheckDisk returns an error while the node is over its disk limit or transcripts take more than half of that limit.
-// The other half is left for jobs.
-func (s *Store) CheckDisk() *fault.Error {
+// DiskRoom returns the room of the transcripts on the disk. They take up to half of the store's limit, and keep the
+// store's last fifth free for new jobs. Entries within their minimum keep an eighth, so that one user's backlog cannot
+// delete all chats. A floor outlasts a volume that another program fills for a while.
+func (s *Store) DiskRoom() transcript.Room {
+	view := s.Gate.View()
 	used, _ := s.Disk.Usage()
-	if share := s.Gate.View().DBMaxBytes / 2; share > 0 && used > share {
+	free, volume, _ := s.Space() // an unknown volume gives no floor
+	others := view.DBBytes - min(used, s.forMinimum.Load())
+	limit := view.DBMaxBytes
+	if limit == 0 && volume > 0 {
+		limit = free + others + used
+	}
+	if limit < minLimit {
+		s.forMinimum.Store(0)
+		return transcript.Room{Bytes: unlimited}
+	}
+	floor := min(volume/16, maxFloor, cmp.Or(s.SetLimit, unlimited)/8)
+	room := transcript.Room{Bytes: max(min(limit/2, limit/5*4-others), floor), ForMinimum: max(limit/8, floor)}
+	s.forMinimum.Store(room.ForMinimum)
+	return room
+}
+
+// SpareBytes returns the disk space that transcripts take only while jobs leave it. It does not use the Gate.
+func (s *Store) SpareBytes() int64 {
+	used, _ := s.Disk.Usage()
+	if kept := s.forMinimum.Load(); kept > 0 {
+		return max(used-kept, 0)
+	}
+	return 0
+}
+
+// share returns the size at which the disk records no more entries, or 0. Trimming normally stays below it.
+func (s *Store) share() int64 {
+	if limit := s.Gate.View().DBMaxBytes; limit > 0 {
+		return max(limit/2, s.forMinimum.Load())
+	}
+	return 0
+}
+
+// CheckDisk returns an error while the node is over its disk limit or transcripts take more than half of that limit.
+func (s *Store) CheckDisk() *fault.Error {
+	if share, used := s.share(), s.Disk.LiveBytes(); share > 0 && used > share {
 		return &fault.Error{
 			Kind: fault.Overloaded, Detail: "WebSocket transcripts take more than half of AQUIFER_DB_MAX_BYTES",
 			Limit: &fault.Limit{Reason: "db_size", Limit: share, Current: used},
@@ -56,20 +104,19 @@ func (s *Store) CheckDisk() *fault.Error {
 // Room reports whether the node can record new sessions, and whether it also has room for the transcripts of others.
 // A tenth of the transcripts' share is kept for the node's live sessions.
 func (s *Store) Room() (records, room bool) {
-	used, _ := s.Disk.Usage()
-	share := s.Gate.View().DBMaxBytes / 2
+	share := s.share()
 	records = s.CheckDisk() == nil
-	return records, records && (share == 0 || used < share-share/10)
+	return records, records && (share == 0 || s.Disk.LiveBytes() < share-share/10)
 }
 
 // LastExpiry returns when the last transcript on a disk expires, in Unix ms. It returns 0 if there is none. If it cannot
-// read them all, it assumes one that stays for the TTL, or for longest if that is more.
-func (s *Store) LastExpiry(ctx context.Context, longest time.Duration) (last int64) {
+// read them all, it assumes one that stays for longest.
+func LastExpiry(ctx context.Context, disk transcript.Catalog, longest time.Duration) (last int64) {
 	const pageSize = 256
 	for cursor := ""; ; {
-		page, next, err := s.Disk.List(ctx, cursor, pageSize)
+		page, next, err := disk.List(ctx, cursor, pageSize)
 		if err != nil {
-			return max(last, time.Now().Add(max(s.Disk.TTL(), longest)).UnixMilli())
+			return max(last, time.Now().Add(longest).UnixMilli())
 		}
 		for i := range page {
 			last = max(last, page[i].Expires.UnixMilli())
@@ -78,13 +125,4 @@ func (s *Store) LastExpiry(ctx context.Context, longest time.Duration) (last int
 			return last
 		}
 	}
-}
-
-// VisitorQuota returns the bytes that one visitor's transcripts may take at this node. Each member counts a visitor's bytes for itself.
-func (s *Store) VisitorQuota(ctx context.Context, members int) int64 {
-	if s.Valkey == nil {
-		return cmp.Or(s.Gate.View().DBMaxBytes, unlimitedStoreBytes) / visitorStoreDivisor
-	}
-	size, _ := s.Valkey.MaxMemory(ctx) // after an error, the next check applies the limit
-	return cmp.Or(size, unlimitedStoreBytes) / int64(members) / visitorStoreDivisor
 }

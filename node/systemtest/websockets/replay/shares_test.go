@@ -1,9 +1,10 @@
 package replay_test
 
 import (
+	"crypto/rand"
+	"encoding/hex"
 	"net/http"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -50,14 +51,12 @@ func TestOneVisitorCannotFillTheStore(t *testing.T) {
 		chat := visit{id: "chat-42", login: "ada"}
 		w.open(n, chat).expect("connected").say("kept")
 		neighbour := w.open(n, visit{id: uuid(100), machine: "eve.test"}).expect("connected").say("hello")
-		for i := range 24 {
+		noise := make([]byte, 250_000)
+		for i := range 60 {
+			rand.Read(noise)
 			b := w.open(n, visit{id: uuid(i), login: strconv.Itoa(i), machine: "eve.test"}).expect("connected")
-			b.send("size 500000")
-			b.expect(strings.Repeat("x", 500000)).conn.Close(1000, "")
-			time.Sleep(time.Second)
-		}
-		if got := len(w.transcripts(n)); got > 12 {
-			w.t.Errorf("%d transcripts of 0.5 MB are left, with a quota of 4 MB", got)
+			b.say(hex.EncodeToString(noise)).conn.Close(1000, "")
+			time.Sleep(2 * time.Second)
 		}
 		w.open(n, chat).expect("kept")
 		neighbour.say("still connected")

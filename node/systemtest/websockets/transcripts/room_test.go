@@ -1,0 +1,83 @@
+package transcripts_test
+
+import (
+	"crypto/rand"
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/nodetest"
+)
+
+// noise returns a text that does not compress.
+func noise(bytes int) string {
+	data := make([]byte, bytes/4*3)
+	rand.Read(data)
+	return base64.StdEncoding.EncodeToString(data)
+}
+
+func (w *world) appendNoise(n *nodetest.Node, session string, count int) {
+	w.t.Helper()
+	for i := range count {
+		body := fmt.Sprintf(`{"message_id":"%d","payload":%q}`, i, noise(256<<10))
+		w.call(n, "POST /websocket/messages?session_id="+session, body, http.StatusCreated, "")
+		time.Sleep(2 * time.Second)
+	}
+}
+
+func TestChatLastsThirtyDaysUnlessATimeIsSet(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		n, exact := w.Node("a"), w.Node("b", func(c *node.Config) { c.WebSocket.StreamTTLSeconds = 48 * 3600 })
+		later := func(days time.Duration) {
+			n.Stop()
+			exact.Stop()
+			time.Sleep(days * 24 * time.Hour)
+			n.Start()
+			exact.Start()
+		}
+		w.append(n, "chat", "1", http.StatusCreated)
+		w.append(exact, "chat", "1", http.StatusCreated)
+		w.chatOf("replay", "a").talk(n)
+		later(29)
+		w.expectHistory(n, "chat", "append:1")
+		w.call(n, "GET /websocket/transcript?session_id=replay0", "", http.StatusNotFound, "")
+		w.expectHistory(exact, "chat")
+		later(2)
+		w.expectHistory(n, "chat")
+	})
+}
+
+func TestChatsYieldToJobsAndOneUsersFloodCostsOthersNothing(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		n := w.Node("a", func(c *node.Config) { c.DBMaxBytes = 64 << 20 })
+		w.appendNoise(n, "chat&user_id=ada", 4)
+		for i := range 8 {
+			w.appendNoise(n, fmt.Sprint(i, "&user_id=eve"), 20)
+		}
+		w.call(n, "GET /websocket/sessions?user_id=eve", "", http.StatusOK, `"records":0,"trimmed":20`)
+		w.Target("t.test")
+		for i := range 70 { // over half of the limit
+			const job = `{"user_id":"bob","idempotent_key":"%d","method":"POST","url":"http://t.test/","delay_ms":300000,"body":%q}`
+			w.call(n, "POST /jobs", fmt.Sprintf(job, i, noise(512<<10)), http.StatusCreated, "")
+			time.Sleep(2 * time.Second)
+		}
+		w.expectHistory(n, "user:ada:chat", "append:0", "append:1", "append:2", "append:3")
+		w.append(n, "chat&user_id=ada", "4", http.StatusCreated)
+		time.Sleep(10 * time.Minute)
+	})
+}
+
+func TestFullVolumeCostsNoEntryAndInboxesOpen(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		n := w.Node("a")
+		w.appendNoise(n, "inbox", 3)
+		n.Disk.Resize(n.Disk.Used() + 1<<20)
+		time.Sleep(time.Minute)
+		w.append(n, "inbox", "3", http.StatusTooManyRequests)
+		w.expectHistory(n, "inbox", "append:0", "append:1", "append:2")
+		n.Disk.Resize(nodetest.DiskSize)
+	})
+}
