@@ -236,6 +236,7 @@ func (c *Config) completeFly(privateIP string) {
 // Print writes the effective configuration as an environment file, with secrets redacted. The limits of each target follow
 // as comments.
 func (c *Config) Print(w io.Writer) error {
+	chats := c.transcriptRetention().Chats
 	text := settings.Of(c).Format(map[string]bool{
 		shutdownTimeoutVariable:   !c.hasShutdownTimeout(),
 		socketLimitVariable:       !c.hasSocketLimit(),
@@ -249,6 +250,9 @@ func (c *Config) Print(w io.Writer) error {
 		remoteResultMaxVariable:   !c.hasRemoteResultMax(),
 		completedTTLVariable:      !c.hasCompletedTTL(),
 		failedTTLVariable:         !c.hasFailedTTL(),
+		streamTTLVariable:         chats.TTL > 0,
+		streamEventsVariable:      chats.AnyNumber,
+		streamBytesVariable:       chats.AnySize,
 	})
 	_, err := io.WriteString(w, text+c.file().String())
 	return err

@@ -28,7 +28,7 @@ paths:
           content:
             application/json:
               schema:
-                anyOf:
+                oneOf:
                   - {$ref: "#/components/schemas/Appended"}
                   - {$ref: "#/components/schemas/AppendResults"}
         "201":
