@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
@@ -66,7 +67,7 @@ func (s *session) listUser(user string) (ids []string) {
 func (s *session) await(what string, got func() any, want any) {
 	s.Helper()
 	for s.ctx.Err() == nil && fmt.Sprint(got()) != fmt.Sprint(want) {
-		time.Sleep(10 * time.Millisecond)
+		ctxtime.Sleep(s.ctx, 10*time.Millisecond)
 	}
 	s.equal(what, fmt.Sprint(got()), fmt.Sprint(want))
 }

@@ -121,6 +121,6 @@ func (t *txn) takeBack(s sessionKey, h head, epoch uint64) (head, error) {
 	marker := transcript.Marker(protocol.Envelope{Reason: protocol.ReasonTranscriptLost}, t.now)
 	was := h.Expires
 	_, err := t.record(s, &h, &marker, false)
-	err = errors.Join(err, t.extend(s, &h, was))
-	return h, errors.Join(err, t.set(s.prefix(kindHead), &h))
+	err = errors.Join(err, t.extend(s, &h, was), t.set(s.prefix(kindHead), &h))
+	return h, err
 }
