@@ -95,9 +95,6 @@ func (w *socketWiring) build(context.Context) error {
 		cfg.SessionContext = w.models.confineSessions(c.DefaultUpstream)
 	}
 	server := websocket.New(cfg)
-	if s.Migration != nil {
-		s.Migration.Merge = server.CopyAppended
-	}
 	if moves != nil {
 		w.addSessionMoves(moves, server)
 	}

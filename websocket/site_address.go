@@ -14,6 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/caller"
 	"github.com/aquifer-fleet/aquifer/internal/network/origin"
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
 )
 
 // ErrHostRequired, wrapped in an error of Locate or ApplyAt, means that an address lacks a host, and that its user has
@@ -168,4 +169,18 @@ func (s *Server) allowsSiteOrigin(page, host string) bool {
 	own := err == nil && u.Host != "" && (origin.Equal(u.Host, host) || strings.EqualFold(u.Hostname(), host))
 	listed := slices.ContainsFunc(s.cfg.AllowedOrigins, func(a string) bool { return strings.EqualFold(a, page) })
 	return page == "" || own || listed
+}
+
+// SessionBeside returns the session that takes the entries of a transcript, if its own has another transcript too. Each
+// has some Connections. The transcripts of two hosts are different people's, so this one then becomes its host's own.
+// It is for nodes, and other programs cannot use it.
+func SessionBeside(id, connections, otherConnections string) string {
+	host, _ := session.HostsOf(connections)
+	other, _ := session.HostsOf(otherConnections)
+	if host == "" || other == "" || host == other {
+		return id
+	}
+	a := sitesession.AddressOf(id)
+	a.Host = strings.TrimPrefix(host, RetiredPrefix)
+	return a.ID()
 }

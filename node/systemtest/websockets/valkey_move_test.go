@@ -102,17 +102,24 @@ func TestTranscriptsForWhichValkeyHasNoRoomStayOnTheDisk(t *testing.T) {
 	}
 }
 
-func TestSessionThatHasStartedAgainInValkeyGetsTheAppendsOnTheDisk(t *testing.T) {
+func TestSessionThatHasStartedAgainInValkeyGetsItsHistoryBack(t *testing.T) {
 	v, fs := fixture.NewWSValkey(t), vfs.NewMem()
 	a, stop := v.NodeOn(fs, onDisk)
-	wsAppend(v, a, "s", 1)
+	client, backend := v.Open(a, "session_id=s")
+	backend.Event("e1")
+	client.Expect("event e1")
 	stop()
 	b, _ := v.Node()
-	if err := wsTry(v, b, "POST /websocket/messages?session_id=s", `{"message_id":"2","payload":1}`, http.StatusCreated, ""); err != nil {
-		t.Fatal(err)
+	wsAppend(v, b, "s", 1)
+	v.NodeOn(fs)
+	wsAwaitMove(t, fs)
+	client = v.Dial(b, "session_id=s")
+	client.Expect("replaying", "event e1")
+	for e, open := client.Next(); e.MessageID != "append:1"; e, open = client.Next() {
+		if !open || e.Type == "status" {
+			t.Fatalf("got %+v before the append", e)
+		}
 	}
-	a, _ = v.NodeOn(fs)
-	wsAppend(v, a, "s", 3)
 }
 
 func TestClusterChangesToValkeyOneNodeAtATime(t *testing.T) {

@@ -35,8 +35,6 @@ type database struct {
 	// history is a random number, which differs each time that a database is opened.
 	history uint64
 	cache   cache
-	// indexed means that the index of users is complete. Like cache, it belongs to the committer.
-	indexed bool
 
 	// lifetime ends when Close starts. Close then waits for the purges, and for the calls of use, which hold open for reading.
 	lifetime context.Context

@@ -14,12 +14,10 @@ import (
 //	't' session 'h'               head
 //	't' session 'i'               the session ID
 //	'u' user session              nothing: the index of users; user is head.User
-//	'v'                           nothing: that index has the transcripts of earlier releases too
 //	'x' time session              nothing: the session may have expired at that time
 const (
 	prefixTranscript = 't'
 	prefixUser       = 'u'
-	keyIndexed       = 'v'
 	prefixExpiry     = 'x'
 	kindCommand      = 'c'
 	kindEntry        = 'e'

@@ -90,7 +90,7 @@ func (s *Store) makeRoom(ctx context.Context) (freed int64, _ error) {
 
 // purgeNow frees the space of deleted entries, and returns LiveBytes afterwards.
 func (s *Store) purgeNow(ctx context.Context) (live int64, _ error) {
-	db, err := callKey(ctx, s, sessionKey{}, func(t *txn, _ sessionKey) (*database, error) { return t.db, nil })
+	db, err := s.database(ctx)
 	if err != nil {
 		return s.LiveBytes(), err
 	}

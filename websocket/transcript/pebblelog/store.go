@@ -52,6 +52,7 @@ type Store struct {
 	usage   atomic.Pointer[usage] // nil while the database is closed
 	resized chan struct{}         // signals that usage has changed
 	opened  chan struct{}         // signals that the database has been opened
+	indexed atomic.Bool           // the index of users is complete
 
 	mu       sync.Mutex // guards watchers
 	watchers map[transcript.Key][]*watcher
@@ -139,6 +140,11 @@ func callKey[T any](ctx context.Context, s *Store, key sessionKey, f func(*txn, 
 			return none, ctx.Err()
 		}
 	}
+}
+
+// database opens the database if it is closed, and returns it.
+func (s *Store) database(ctx context.Context) (*database, error) {
+	return callKey(ctx, s, sessionKey{}, func(t *txn, _ sessionKey) (*database, error) { return t.db, nil })
 }
 
 // Open implements transcript.Store.

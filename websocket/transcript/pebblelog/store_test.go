@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -136,7 +135,7 @@ func TestExpiredTranscriptsAreRemovedWithoutTraffic(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		stop()
 
-		if keys := keysOf(t, cfg.FS); !slices.Equal(keys, []string{string(keyIndexed)}) {
+		if keys := keysOf(t, cfg.FS); len(keys) > 0 {
 			t.Errorf("keys are left: %q", keys)
 		}
 	})

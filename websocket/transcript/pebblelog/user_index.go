@@ -40,57 +40,32 @@ func (t *txn) indexStored(s sessionKey, h *head) error {
 	return errors.Join(err, t.index(s, h, string(id)))
 }
 
-// isIndexed reports whether the index has every transcript.
-func (t *txn) isIndexed() (bool, error) {
-	if t.db.indexed {
-		return true, nil
-	}
-	err := t.scan([]byte{keyIndexed}, []byte{keyIndexed + 1}, func(_, _ []byte) (bool, error) {
-		t.db.indexed = true
-		return false, nil
-	})
-	return t.db.indexed, err
-}
-
-// indexEarlier waits until the database is open, and completes its index unless that has been done.
+// indexEarlier waits until the database is open, and indexes the transcripts that an earlier release has written. It reads
+// all heads at each start, because that release may have run again meanwhile.
 func (s *Store) indexEarlier(ctx context.Context) {
 	if !chans.Await(ctx, s.opened) {
 		return
 	}
-	for s.tryIndexEarlier(ctx) != nil { // the committer has logged the cause
-		if !ctxtime.Sleep(ctx, indexRetry) {
-			return
-		}
-	}
-}
-
-func (s *Store) tryIndexEarlier(ctx context.Context) error {
-	done, err := callKey(ctx, s, sessionKey{}, func(t *txn, _ sessionKey) (bool, error) { return t.isIndexed() })
-	if err != nil || done {
-		return err
-	}
-	err = s.walk(ctx, func(t *txn, s sessionKey, h head, session string) error {
+	index := func(t *txn, s sessionKey, h head, session string) error {
 		if h.User != 0 {
 			return nil
 		}
 		err := t.index(s, &h, session)
 		return errors.Join(err, t.set(s.prefix(kindHead), &h))
-	})
-	if err != nil {
-		return err
 	}
-	_, err = callKey(ctx, s, sessionKey{}, func(t *txn, _ sessionKey) (struct{}, error) {
-		return struct{}{}, t.batch.Set([]byte{keyIndexed}, nil, nil)
-	})
-	return err
+	for s.walk(ctx, index) != nil { // the committer has logged the cause
+		if !ctxtime.Sleep(ctx, indexRetry) {
+			return
+		}
+	}
+	s.indexed.Store(true)
 }
 
 // ListUser implements transcript.Catalog, in the order and with the cursors of List.
 func (s *Store) ListUser(ctx context.Context, user, cursor string, limit int) ([]transcript.Summary, string, error) {
 	return s.listPage(ctx, cursor, func(t *txn, after *sessionKey) (listing, error) {
-		if indexed, err := t.isIndexed(); err != nil || indexed {
-			found, failure := t.listUser(userHash(user), after, limit)
-			return found, errors.Join(err, failure)
+		if s.indexed.Load() {
+			return t.listUser(userHash(user), after, limit)
 		}
 		return t.list(after, limit)
 	})
@@ -117,16 +92,11 @@ func (t *txn) listUser(hash uint64, after *sessionKey, limit int) (found listing
 
 // CountUnattributed implements transcript.Catalog. It reads only keys, and does so beside the committer.
 func (s *Store) CountUnattributed(ctx context.Context) (n int, _ error) {
-	if s.unused() {
+	if !s.indexed.Load() {
 		return 0, nil
 	}
-	db, err := callKey(ctx, s, sessionKey{}, func(t *txn, _ sessionKey) (*database, error) {
-		if indexed, err := t.isIndexed(); !indexed {
-			return nil, err
-		}
-		return t.db, nil
-	})
-	if db == nil {
+	db, err := s.database(ctx)
+	if err != nil {
 		return 0, err
 	}
 	err = db.use(ctx, func(context.Context) error {

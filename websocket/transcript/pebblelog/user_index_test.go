@@ -17,7 +17,7 @@ func wantUserPage(t *testing.T, s *Store, user string, want int) {
 	}
 }
 
-func TestTranscriptsOfTheLastReleaseAreIndexedOnce(t *testing.T) {
+func TestTranscriptsOfTheLastReleaseAreIndexed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := Config{FS: vfs.NewMem(), Retention: lasting}
 		s, stop := start(t, cfg)
@@ -26,11 +26,13 @@ func TestTranscriptsOfTheLastReleaseAreIndexedOnce(t *testing.T) {
 			mustAdd(t, s, fmt.Sprintf("user:%d:chat-%d", i/4, i), "1")
 		}
 		mustAdd(t, s, "nobody's", "1")
+		synctest.Wait()
 		s.walk(t.Context(), func(t *txn, s sessionKey, h head, _ string) error {
-			h.User, t.db.indexed = 0, false
-			t.batch.DeleteRange([]byte{prefixUser}, []byte{keyIndexed + 1}, nil)
+			h.User = 0
+			t.batch.DeleteRange([]byte{prefixUser}, []byte{prefixUser + 1}, nil)
 			return t.set(s.prefix(kindHead), &h)
 		})
+		s.indexed.Store(false)
 		wantUserPage(t, s, "7", sessions+1)
 		stop()
 

@@ -56,6 +56,12 @@ if missing_key then
 end
 
 local head, last_epoch = load()
+if not head and not flag('h') then
+  local used, most = memory()
+  if used > most * 7 / 8 then -- the last eighth is left for jobs
+    return {{0, 0, 0, 0, ''}, {}, {}, '', 3, 1, 1, 0, most, 0}
+  end
+end
 local lost = head and (seen_epoch > head.epoch or seen_epoch == head.epoch and seen_seq > head.newest)
 if lost then
   head, last_epoch = nil, head.epoch

@@ -195,7 +195,7 @@ func TestImportedTranscriptEqualsTheOneOnTheDisk(t *testing.T) {
 	}
 	for server, keys := range map[*valkeytest.Server]string{valkeytest.Start(t): "", valkeytest.StartCluster(t): newKey} {
 		s := startWith(t, server.URL(), chats, keys)
-		if err := s.Import(t.Context(), &h, disk); err != nil {
+		if err := s.Import(t.Context(), &h, disk, "s"); err != nil {
 			t.Fatal(err)
 		}
 		got, want := observe(s), observe(disk)
@@ -208,8 +208,79 @@ func TestImportedTranscriptEqualsTheOneOnTheDisk(t *testing.T) {
 		if last := h.StreamID(h.At(h.Newest)); r.StreamID(r.At(h.Newest)) != last || r.StreamID(r.At(r.Newest)).Seq <= last.Seq+1 {
 			t.Errorf("the next entry has %+v after %+v", r.Bounds, h.Bounds)
 		}
-		if err := s.Import(t.Context(), &h, disk); !errors.Is(err, ErrExists) || mustOpen(t, s, "s").Newest != r.Newest {
+		if err := s.Import(t.Context(), &h, disk, "s"); err != nil || mustOpen(t, s, "s").Newest != r.Newest {
 			t.Errorf("a repeat has returned %v", err)
 		}
+	}
+}
+
+func TestImportJoinsATranscriptThatHasStartedMeanwhile(t *testing.T) {
+	t.Parallel()
+	disk := pebblelog.New(pebblelog.Config{Dir: "db", FS: vfs.NewMem(), Retention: chats})
+	runUntilStopped(t, disk.Run)
+	disk.Append(t.Context(), "s", claim(command("question", "question"), event("word", "word")))
+	disk.Append(t.Context(), "s", result(1, "one"))
+	h, _ := disk.Header(t.Context(), transcript.KeyOf("s"))
+	for _, keys := range []string{"", newKey} {
+		s := startWith(t, valkeytest.Start(t).URL(), chats, keys)
+		start := claim(transcript.Marker(protocol.Envelope{Reason: protocol.ReasonTranscriptLost}, time.Now()), command("sent", "sent"))
+		start.Swap = &transcript.Swap{New: "live"}
+		for _, b := range []transcript.Batch{start, result(1, "repeat"), result(2, "two"), batch(command("queued", "queued"))} {
+			mustAppend(t, s, "s", b)
+		}
+		before := mustOpen(t, s, "s")
+		for range 2 {
+			if err := s.Import(t.Context(), &h, disk, "s"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		state, got := mustOpen(t, s, "s"), payloads(t, s, "s")
+		if got != `"question""word""one""sent""two""queued"` || state.Epoch <= before.Epoch || state.Connections != "live" {
+			t.Errorf("got %s and %+v", got, state)
+		}
+		if state.Queued != 1 || len(state.Unanswered) != 2 || mustAppend(t, s, "s", result(2, "")).Outcomes[0].Seq != 5 {
+			t.Errorf("the IDs have not moved with their entries: %+v", state)
+		}
+	}
+}
+
+func TestUsersSessionsAreListedAfterAnEviction(t *testing.T) {
+	server := startSmall(t, "--maxmemory-policy", "volatile-ttl")
+	s := startWith(t, server.URL(), chats)
+	s.completeIndex(t.Context(), false)
+	mustAppend(t, s, "user:ada:s", result(1, ""))
+	server.Do("EXPIRE", s.userKeys("ada")[0], "100")
+	for i := range 200 {
+		server.Do("SET", fmt.Sprint(i), kilobytes(100), "EX", "1000")
+	}
+	if n, _ := server.Do("EXISTS", s.userKeys("ada")[0]).AsInt64(); n != 0 {
+		t.Fatal("the index was not evicted")
+	}
+	if page, _, err := s.ListUser(t.Context(), "ada", "", 10); len(page) != 1 || err != nil {
+		t.Errorf("got %d sessions and %v", len(page), err)
+	}
+}
+
+func TestManySmallChatsLoseOnlyTheOldestAndLeaveRoomForJobs(t *testing.T) {
+	server := startSmall(t)
+	s := startWith(t, server.URL(), chats)
+	const sessions = 1700
+	for i := range sessions {
+		appendWhenRoom(t, s, fmt.Sprint(i), result(1, ""))
+	}
+	valkeytest.Until(t, func() error {
+		if used := usedMemory(server); used > maxMemory/2 {
+			return fmt.Errorf("Valkey uses %d bytes", used)
+		}
+		return nil
+	})
+	if first, later := mustOpen(t, s, "0"), mustOpen(t, s, fmt.Sprint(sessions*2/3)); first.Oldest != 2 || later.Oldest != 1 {
+		t.Errorf("the oldest chat has %+v, and a later one %+v", first.Bounds, later.Bounds)
+	}
+
+	server.Do("CONFIG", "SET", "maxmemory", "1")
+	_, err := s.Append(t.Context(), "new", result(1, kilobytes(2)))
+	if found, _ := s.Stat(t.Context(), transcript.KeyOf("new")); !errors.Is(err, transcript.ErrFull) || found.Epoch != 0 {
+		t.Errorf("the last eighth has got the transcript %+v, and the error is %v", found, err)
 	}
 }

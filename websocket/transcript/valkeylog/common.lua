@@ -17,6 +17,7 @@
 --            chat                         exists in a chat, with the ChatRetention.TTL of its last entry in milliseconds
 --            tenant, read                 Batch.Tenant, and the cursor of MarkRead
 --            updated                      the Unix millisecond of the last entry, if all have been trimmed
+--            imported                     the newest cursor of the last transcript that has come from a node's disk
 --            indexed                      the Unix millisecond until which the index of users has the transcript
 --            permit                       exists while routine.lua may run
 -- KEYS[3]  a sorted set of command IDs, scored with the sequence number, which is negative until the command is settled.

@@ -4,8 +4,9 @@
 -- Returns {Tenant, Bytes, Overhead, Updated}, followed by the four fields of Oldest.
 local now, max_entries, leave, first = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4])
 local before, unread_before, whole = tonumber(ARGV[5]), tonumber(ARGV[6]), ARGV[7] == 'true'
--- Approximately the bytes of a transcript's keys, and of one member of its index.
-local key_bytes, index_bytes = 1024, 96
+-- Approximately the bytes of a transcript's keys, and of one member of its index. Valkey allocates block_bytes for a stream's
+-- first entry, and frees them with the last.
+local key_bytes, index_bytes, block_bytes = 1280, 96, 4096
 local head = load()
 if not head then
   return {}
@@ -34,8 +35,9 @@ elseif not whole and first > 0 then
 end
 
 local tenant, overhead, oldest = head.tenant or 0, key_bytes + index_bytes * redis.call('ZCARD', commands), bounds(head)[2]
+local bytes = head.bytes > 0 and math.max(head.bytes, block_bytes) or 0
 if oldest >= needed then
-  return {tenant, head.bytes, overhead, updated, 0, 0, 0, 0}
+  return {tenant, bytes, overhead, updated, 0, 0, 0, 0}
 end
 local size, at, fields = entry_at(head, oldest)
-return {tenant, head.bytes, overhead, updated, oldest, size, at, is_unread(oldest, fields) and 1 or 0}
+return {tenant, bytes, overhead, updated, oldest, bytes == block_bytes and bytes or size, at, is_unread(oldest, fields) and 1 or 0}

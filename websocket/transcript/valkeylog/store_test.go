@@ -114,6 +114,9 @@ func TestRefusalsAreRetriedUntilTheDeadline(t *testing.T) {
 			t.Parallel()
 			server := valkeytest.Start(t)
 			s := start(t, server.URL(), lasting, time.Minute)
+			if refusal == "OOM" { // with INFO, the script itself reports ErrFull
+				server.Do("ACL", "SETUSER", "default", "-info")
+			}
 			server.Do(c.cause...)
 			expectRefusal(t, s, refusal)
 			if refusal == "WRONGTYPE" {

@@ -2,6 +2,7 @@ package valkeylog
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -177,11 +179,27 @@ func (s *Store) indexKey(ctx context.Context, key transcript.Key) error {
 	return s.setInHead(ctx, key, "indexed", until)
 }
 
-func (s *Store) isIndexed() bool { return s.indexed.Load() && !s.hasEarlierWriters() }
+// isIndexed reports whether the index is known to have every transcript. A server that evicts keys may have evicted a set.
+func (s *Store) isIndexed(ctx context.Context) bool {
+	if !s.indexed.Load() || s.hasEarlierWriters() {
+		return false
+	}
+	servers, err := s.servers(ctx)
+	for server := range maps.Values(servers) {
+		stats, _ := link.Do(ctx, s.cfg.Link, func(ctx context.Context, _ valkey.Client) (string, error) {
+			stats, _ := server.Do(ctx, server.B().Info().Section("stats").Build()).ToString() // a server may be down, or deny it
+			return stats, nil
+		})
+		if _, count, found := strings.Cut(stats, "\nevicted_keys:"); found && !strings.HasPrefix(count, "0") {
+			return false
+		}
+	}
+	return err == nil
+}
 
 // ListUser implements transcript.Catalog. A listing that has begun as List goes on as one.
 func (s *Store) ListUser(ctx context.Context, user, cursor string, limit int) (page []transcript.Summary, next string, err error) {
-	if strings.Contains(cursor, "-") || (cursor == "" && !s.isIndexed()) {
+	if strings.Contains(cursor, "-") || (cursor == "" && !s.isIndexed(ctx)) {
 		return s.List(ctx, cursor, limit)
 	}
 	if _, err := transcript.ParseKey(cursor); err != nil && cursor != "" {
@@ -214,7 +232,7 @@ func (s *Store) ListUser(ctx context.Context, user, cursor string, limit int) (p
 
 // CountUnattributed implements transcript.Catalog. It includes those that have expired recently.
 func (s *Store) CountUnattributed(ctx context.Context) (int, error) {
-	if !s.isIndexed() {
+	if !s.isIndexed(ctx) {
 		return 0, nil
 	}
 	n, err := s.number(ctx, call{countScript, s.userKeys(""), []string{decimal(time.Now().UnixMilli())}, openAttempts})

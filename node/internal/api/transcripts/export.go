@@ -77,7 +77,7 @@ func (rd *Reader) export(w http.ResponseWriter, r *http.Request) {
 	found, err := rd.Catalog.Stat(ctx, q.key)
 	newest := found.StreamID(found.At(found.Newest))
 	_, exists := found.Position(q.after)
-	_, forwarded := cluster.HopOf(r) // its sender asks the other members
+	forwarded := cluster.Forwarded(r.Context()) // its sender asks the other members
 	switch held := found.Epoch != 0 && (q.after.IsZero() || q.after.Epoch == found.Epoch); {
 	case err != nil:
 		rd.storeFailed(w, r, err)

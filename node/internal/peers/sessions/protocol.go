@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
@@ -204,12 +205,22 @@ func (s *Service) absentAreDead(members, regions answers) bool {
 
 // searchMembers also returns the former members, as silent. Members that share their store hide no transcripts.
 func (s *Service) searchMembers(keys ...transcript.Key) answers {
-	all := maps.Clone(s.members.search(keys...))
-	for id, leftAt := range s.Members.Departures() {
+	var all answers
+	var departures map[string]time.Time
+	isUnasked := func(id string) bool {
+		_, asked := all[id]
+		return !asked
+	}
+	// A member that returns during a search is neither asked nor among the departures.
+	for again := true; again; again = slices.ContainsFunc(s.Members.PeerIDs(), isUnasked) {
+		all = maps.Clone(s.members.search(keys...))
+		departures = s.Members.Departures()
+	}
+	for id, leftAt := range departures {
 		if since, silent := s.members.silentSince(id); silent && since.Before(leftAt) {
 			leftAt = since
 		}
-		if _, asked := all[id]; !asked {
+		if isUnasked(id) {
 			all[id] = answer{silentSince: leftAt, departed: true}
 		}
 	}

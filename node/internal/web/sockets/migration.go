@@ -3,10 +3,8 @@ package sockets
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +14,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
+	"github.com/aquifer-fleet/aquifer/websocket"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/pebblelog"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/valkeylog"
@@ -30,8 +30,8 @@ const (
 	// round's duration if Valkey has no room.
 	roundPause  = time.Second
 	roundFactor = 100
-	// valkeyOverhead approximates what an empty transcript takes in Valkey, in bytes.
-	valkeyOverhead = 1024
+	// valkeyOverhead approximates what a transcript takes in Valkey beside its entries, in bytes.
+	valkeyOverhead = 5 << 10
 )
 
 // Migration is the Valkey store of a node whose disk has transcripts from before. It moves them there, the latest first.
@@ -43,14 +43,11 @@ type Migration struct {
 	Disk *pebblelog.Store
 	// RemoveDisk deletes the files of Disk.
 	RemoveDisk func() error
-	// Merge is websocket.Server.CopyAppended.
-	Merge  func(ctx context.Context, from transcript.Catalog, t transcript.Summary) error
-	Logger *slog.Logger
+	Logger     *slog.Logger
 
-	moves   singleflight.Group
-	merging sync.Map     // the set of keys whose calls go to Valkey although the disk has them too
-	stuck   atomic.Int64 // the transcripts for which Valkey has no room
-	done    atomic.Bool
+	moves singleflight.Group
+	stuck atomic.Int64 // the transcripts for which Valkey has no room
+	done  atomic.Bool
 }
 
 // Active reports whether the disk may still have transcripts. A nil Migration is not active.
@@ -128,7 +125,7 @@ func (m *Migration) moveSome(ctx context.Context) (left, moved int, _ error) {
 
 // arrive returns nil once the disk no longer has a transcript.
 func (m *Migration) arrive(ctx context.Context, key transcript.Key) error {
-	if _, merging := m.merging.Load(key); merging || !m.Active() {
+	if !m.Active() {
 		return nil
 	}
 	onDisk, err := m.Disk.Stat(ctx, key)
@@ -153,32 +150,20 @@ func (m *Migration) move(ctx context.Context, key transcript.Key) error {
 	if err != nil || h.Epoch == 0 {
 		return err
 	}
-	err = m.Import(ctx, &h, m.Disk)
-	if errors.Is(err, valkeylog.ErrExists) {
-		err = m.merge(ctx, h.Summary)
-	}
+	other, err := m.Store.ReadKey(ctx, key, protocol.Cursor{}, 1)
 	if err != nil {
 		return err
 	}
-	return m.Disk.Discard(ctx, key)
-}
-
-// merge copies a transcript's appended events to the one that Valkey has, unless that is this one from an earlier attempt.
-// The session has started again there, as it does while its node stays away.
-func (m *Migration) merge(ctx context.Context, t transcript.Summary) error {
-	other, err := m.Store.Stat(ctx, t.Key)
-	if err != nil || (other.Epoch == t.Epoch && other.Newest >= t.Newest) {
+	if err := m.Import(ctx, &h, m.Disk, websocket.SessionBeside(h.Session, h.Connections, other.Connections)); err != nil {
 		return err
 	}
-	m.merging.Store(t.Key, nil)
-	defer m.merging.Delete(t.Key)
-	return m.Merge(ctx, m.Disk, t)
+	return m.Disk.Discard(ctx, key)
 }
 
 // Diagnose adds a fault while Valkey has no room for the rest.
 func (m *Migration) Diagnose(f *fleetwire.Findings) {
 	if n := m.stuck.Load(); n > 0 && m.Active() {
 		f.Faultf("%d WebSocket transcripts stay on the node's disk, because Valkey has no room for them. Each moves when it is "+
-			"used, which trims others. Set or raise Valkey's maxmemory, or set AQUIFER_WS_STORE=pebble.", n)
+			"used, which trims others. Set or raise Valkey's maxmemory.", n)
 	}
 }

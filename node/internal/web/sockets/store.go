@@ -1,9 +1,7 @@
 package sockets
 
 import (
-	"cmp"
 	"context"
-	"math"
 	"sync/atomic"
 	"time"
 
@@ -13,15 +11,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/pebblelog"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/valkeylog"
-)
-
-const (
-	// maxFloor bounds the room that transcripts keep on a large volume that something else fills.
-	maxFloor = 256 * admit.MB
-	// Below minLimit, not even an empty store takes a job. Such a limit is a mistake, so it deletes no chat.
-	minLimit = admit.MB
-	// unlimited is more than any disk has.
-	unlimited = math.MaxInt64 / 2
 )
 
 // Store is the transcript store of a node. Either Disk or Valkey is set, and Migration only with Valkey.
@@ -35,6 +24,7 @@ type Store struct {
 	Space    func() (free, volume int64, err error)
 
 	forMinimum atomic.Int64 // of the last DiskRoom
+	limits     recentLimits
 }
 
 // Admit rejects a socket while the node is over its memory limit, or over its disk limit if transcripts are on disk.
@@ -49,37 +39,6 @@ func (s *Store) Admit() *websocket.OverloadError {
 	return &websocket.OverloadError{
 		Reason: e.Limit.Reason, Detail: e.Detail, Limit: e.Limit.Limit, Current: e.Limit.Current, RetryAfter: s.Gate.RetryAfter(),
 	}
-}
-
-// DiskRoom returns the room of the transcripts on the disk. They take up to half of the store's limit, and keep the
-// store's last fifth free for new jobs. Entries within their minimum keep an eighth, so that one user's backlog cannot
-// delete all chats. A floor outlasts a volume that another program fills for a while.
-func (s *Store) DiskRoom() transcript.Room {
-	view := s.Gate.View()
-	used, _ := s.Disk.Usage()
-	free, volume, _ := s.Space() // an unknown volume gives no floor
-	others := view.DBBytes - min(used, s.forMinimum.Load())
-	limit := view.DBMaxBytes
-	if limit == 0 && volume > 0 {
-		limit = free + others + used
-	}
-	if limit < minLimit {
-		s.forMinimum.Store(0)
-		return transcript.Room{Bytes: unlimited}
-	}
-	floor := min(volume/16, maxFloor, cmp.Or(s.SetLimit, unlimited)/8)
-	room := transcript.Room{Bytes: max(min(limit/2, limit/5*4-others), floor), ForMinimum: max(limit/8, floor)}
-	s.forMinimum.Store(room.ForMinimum)
-	return room
-}
-
-// SpareBytes returns the disk space that transcripts take only while jobs leave it. It does not use the Gate.
-func (s *Store) SpareBytes() int64 {
-	used, _ := s.Disk.Usage()
-	if kept := s.forMinimum.Load(); kept > 0 {
-		return max(used-kept, 0)
-	}
-	return 0
 }
 
 // share returns the size at which the disk records no more entries, or 0. Trimming normally stays below it.

@@ -70,14 +70,38 @@ func TestChatsYieldToJobsAndOneUsersFloodCostsOthersNothing(t *testing.T) {
 	})
 }
 
-func TestFullVolumeCostsNoEntryAndInboxesOpen(t *testing.T) {
+func TestVolumeThatIsFullForAWhileCostsNoEntry(t *testing.T) {
 	run(t, func(t *testing.T, w *world) {
-		n := w.Node("a")
-		w.appendNoise(n, "inbox", 3)
+		n := w.NewNode("a")
+		n.Disk.Resize(100 << 20)
+		n.Start()
+		w.appendNoise(n, "inbox", 60)
+		n.Disk.Resize(n.Disk.Used() + 18<<20)
+		time.Sleep(10 * time.Minute)
+		n.Stop()
+		n.Disk.Resize(n.Disk.Used() + 8<<20)
+		n.Start()
+		time.Sleep(time.Minute)
 		n.Disk.Resize(n.Disk.Used() + 1<<20)
 		time.Sleep(time.Minute)
-		w.append(n, "inbox", "3", http.StatusTooManyRequests)
-		w.expectHistory(n, "inbox", "append:0", "append:1", "append:2")
+		w.append(n, "inbox", "more", http.StatusTooManyRequests)
+		w.expectHistory(n, "inbox&last=1", "append:59")
+		w.call(n, "GET /websocket/sessions", "", http.StatusOK, `"records":60`)
 		n.Disk.Resize(nodetest.DiskSize)
+	})
+}
+
+func TestRestartTrimsNothing(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		n := w.NewNode("a")
+		n.Disk.Resize(100 << 20)
+		n.Start()
+		w.appendNoise(n, "inbox", 110) // 70 % of their room
+		for range 2 {
+			n.Stop()
+			n.Start()
+			time.Sleep(time.Minute)
+		}
+		w.call(n, "GET /websocket/sessions", "", http.StatusOK, `"records":110`)
 	})
 }
