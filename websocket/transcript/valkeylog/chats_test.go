@@ -279,6 +279,7 @@ func TestManySmallChatsLoseOnlyTheOldestAndLeaveRoomForJobs(t *testing.T) {
 	}
 
 	server.Do("CONFIG", "SET", "maxmemory", "1")
+	s.room.Store(nil) // an append has just found room
 	_, err := s.Append(t.Context(), "new", result(1, kilobytes(2)))
 	if found, _ := s.Stat(t.Context(), transcript.KeyOf("new")); !errors.Is(err, transcript.ErrFull) || found.Epoch != 0 {
 		t.Errorf("the last eighth has got the transcript %+v, and the error is %v", found, err)
