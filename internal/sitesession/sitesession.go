@@ -122,7 +122,6 @@ func (s *Site) PeerHeader() http.Header {
 	if s.ID != "" {
 		fields.Set("id", s.ID)
 		fields.Set("host", s.HostName)
-		fields.Del("route") // v0.12.0 then rejects the handshake, instead of opening another transcript
 	}
 	if s.Inbox {
 		fields.Set("inbox", "true")
@@ -141,7 +140,7 @@ func (s *Site) PeerHeader() http.Header {
 func FromPeer(h http.Header) *Site {
 	fields, _ := url.ParseQuery(h.Get(siteHeader)) // the caller rejects a Site without a route
 	return &Site{
-		Route: cmp.Or(fields.Get("route"), AddressOf(fields.Get("id")).Route),
+		Route: cmp.Or(fields.Get("route"), AddressOf(fields.Get("id")).Route), // v0.13.0 sends no route with an ID
 		Scope: fields.Get("scope"), HasLogin: fields.Has("login"), Visitor: fields.Get("visitor"),
 		Target: fields.Get("target"), Login: Login{Path: fields.Get("login_path"), Field: fields.Get("login_field"), User: fields.Get("user")},
 		ID: fields.Get("id"), HostName: fields.Get("host"), Inbox: fields.Has("inbox"),

@@ -25,7 +25,7 @@ type writer struct {
 	shard            *shard
 	permit           permit
 	memory           memoryReport // of the last reply
-	// contendedUntil keeps a guest from asking for permits after another writer has voided one, which costs a round trip.
+	// contendedUntil keeps a server's appends from asking for permits after another writer has voided one, which costs a round trip.
 	contendedUntil time.Time
 }
 
@@ -81,14 +81,14 @@ func (a *pending) entryBytes(i int) int64 {
 
 // Append implements transcript.Store. ctx should have a deadline, because the retries end only with it.
 func (s *Store) Append(ctx context.Context, session string, b transcript.Batch) (transcript.Receipt, error) {
-	if !isGuests(&b) {
+	if !isServerAppend(&b) {
 		return s.appendAs(ctx, s.writerOf(writerID{session, b.Writer}), b)
 	}
-	w := s.guests.take(session)
+	w := s.appendWriters.take(session)
 	if w == nil {
 		w = s.writerOf(writerID{session: session})
 	}
-	defer s.guests.put(w)
+	defer s.appendWriters.put(w)
 	return s.appendAs(ctx, w, b)
 }
 
@@ -108,10 +108,10 @@ func (s *Store) appendAs(ctx context.Context, w *writer, b transcript.Batch) (tr
 			w.permit = next
 			return next.receipt, nil
 		}
-		w.contendedUntil = time.Now().Add(guestTime)
+		w.contendedUntil = time.Now().Add(permitTime)
 	}
 	now := time.Now()
-	a.wantsPermit = b.Claim || (isGuests(&b) && now.After(w.contendedUntil))
+	a.wantsPermit = b.Claim || (isServerAppend(&b) && now.After(w.contendedUntil))
 	sharesRoom := b.Writer == "" && !b.Claim && !s.cfg.Link.Sharded()
 	if known := s.room.Load(); sharesRoom && known != nil && now.Before(known.until) {
 		a.room = known

@@ -70,7 +70,7 @@ func TestRoomOfAServer(t *testing.T) {
 	}{
 		{serverMemory{600, 1000, true}, 600, 450}, {serverMemory{600, 1000, true}, 400, 250},
 		{serverMemory{900, 1000, true}, 300, 50}, {serverMemory{900, 1000, false}, 300, 450},
-		{serverMemory{used: 4 * Budget}, Budget, Budget / 10 * 9},
+		{serverMemory{used: 4 * fixedBudget}, fixedBudget, fixedBudget / 10 * 9},
 	} {
 		if got := tt.memory.room(tt.transcripts); got != tt.want {
 			t.Errorf("%+v: got %d", tt, got)
@@ -94,15 +94,15 @@ func TestServersAppendsUseTheShortScript(t *testing.T) {
 	s, other := startWith(t, server.URL(), chats), startWith(t, server.URL(), chats)
 	unhurried := func(job int, want transcript.Outcome) {
 		t.Helper()
-		s.guests.until = time.Now().Add(time.Hour) // however slow the machine is
-		if w := s.guests.writers["s"]; w != nil {
-			w.permit.until = s.guests.until
+		s.appendWriters.until = time.Now().Add(time.Hour) // however slow the machine is
+		if w := s.appendWriters.writers["s"]; w != nil {
+			w.permit.until = s.appendWriters.until
 		}
 		if got := mustAppend(t, s, "s", result(job, "")).Outcomes[0]; got != want {
 			t.Fatalf("job %d: got %+v, want %+v", job, got, want)
 		}
 	}
-	s.guests.writers = make(map[string]*writer)
+	s.appendWriters.writers = make(map[string]*writer)
 	for job := range uint64(50) {
 		unhurried(int(job), transcript.Outcome{Seq: job + 1})
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
-// Budget is the bytes that transcripts may take on a server without maxmemory.
-const Budget = 512 << 20
+// fixedBudget is the bytes that transcripts may take on a server without maxmemory.
+const fixedBudget = 512 << 20
 
 const (
 	// reclaimPause is the shortest time between two checks of the servers' memory.
@@ -36,7 +36,7 @@ type serverMemory struct {
 }
 
 // limit returns the use of memory at which transcripts may exceed their room.
-func (m serverMemory) limit() int64 { return cmp.Or(m.maxMemory/2, Budget) }
+func (m serverMemory) limit() int64 { return cmp.Or(m.maxMemory/2, fixedBudget) }
 
 // room returns the bytes to which transcripts of some size are trimmed. That is a little below the limit, so that passes
 // are rare. However much other data there is, transcripts keep an eighth of the rest.

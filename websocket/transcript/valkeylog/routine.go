@@ -39,7 +39,7 @@ func (p *permit) covers(b *transcript.Batch, failedAt time.Time) bool {
 	swaps := b.Swap != nil && (b.Swap.Old != r.Connections || b.Swap.New != r.Connections)
 	fits := len(b.Entries) > 0 && r.Newest+uint64(len(b.Entries)) <= p.lastSeq
 	keepsTTL := b.KeepUntil == 0 && (p.chat || !b.Chat)
-	follows := isGuests(b) || (b.Claim && b.Seen == r.At(r.Newest))
+	follows := isServerAppend(b) || (b.Claim && b.Seen == r.At(r.Newest))
 	return valid && fits && !swaps && keepsTTL && follows
 }
 

@@ -4,7 +4,7 @@
 // repeated until its context ends. An append leaves a receipt, so that its repetition records nothing twice. An attempt that
 // arrives after the receipt may have expired is void.
 //
-// Transcripts take at most half of a server's maxmemory, or Budget if it has none. Beyond that the store trims them, as
+// Transcripts take at most half of a server's maxmemory, or 512 MiB if it has none. Beyond that the store trims them, as
 // transcript.MakeRoom describes. A server that evicts nothing needs room for other data, so there they also yield to that
 // data. In its last quarter the store records only small batches, and in the last eighth none.
 package valkeylog
@@ -90,17 +90,17 @@ type Store struct {
 
 	open, append, routine, read, stat, renew, mark, cut, memory *valkey.Lua
 
-	writers  sync.Map // writerID to *writer
-	guests   guests
-	shards   []*shard
-	appends  atomic.Uint64        // numbers the appends
-	written  atomic.Int64         // their bytes
-	failedAt atomic.Int64         // the Unix nanosecond of the last failed attempt
-	room     atomic.Pointer[room] // for the appends without a writer
-	short    chan struct{}        // signals that Valkey may be short of memory
-	indexing sync.Map             // the set of sessions that indexSoon is adding
-	indexed  atomic.Bool          // the index of users is complete
-	warnings ratelog.Limiter
+	writers       sync.Map // writerID to *writer
+	appendWriters appendWriters
+	shards        []*shard
+	appends       atomic.Uint64        // numbers the appends
+	written       atomic.Int64         // their bytes
+	failedAt      atomic.Int64         // the Unix nanosecond of the last failed attempt
+	room          atomic.Pointer[room] // for the appends without a writer
+	short         chan struct{}        // signals that Valkey may be short of memory
+	indexing      sync.Map             // the set of sessions that indexSoon is adding
+	indexed       atomic.Bool          // the index of users is complete
+	warnings      ratelog.Limiter
 }
 
 // New returns a store. It connects to nothing.

@@ -69,20 +69,7 @@ func (rd *Reader) appendOne(w http.ResponseWriter, r *http.Request, a sitesessio
 		rejectRequest(w, err)
 		return
 	}
-	done, err := rd.Server.ApplyAt(r.Context(), a, c)
-	if err != nil {
-		writeTemporary(w, err)
-		return
-	}
-	status, receipt := receiptOf(done)
-	httpjson.Write(w, status, receipt)
-}
-
-func receiptOf(done websocket.Applied) (status int, _ appended) {
-	if done.Duplicate {
-		return http.StatusOK, appended{done.StreamID, true}
-	}
-	return http.StatusCreated, appended{StreamID: done.StreamID}
+	outcomeOf(rd.Server.ApplyAt(r.Context(), a, c)).write(w)
 }
 
 // readBody charges a body and the payloads that are copied from it to memory.
@@ -134,23 +121,50 @@ func changeOf(m protocol.Envelope) (c websocket.Change, _ error) {
 	return websocket.Change{MessageID: protocol.PrefixAppend + m.MessageID, Payload: m.Payload}, err
 }
 
-// writeTemporary responds with an error of websocket.Server.ApplyAt. All but one are temporary.
-func writeTemporary(w http.ResponseWriter, err error) {
-	if errors.Is(err, websocket.ErrHostRequired) {
-		rejectRequest(w, err)
-		return
+// outcome is the response to one message.
+type outcome struct {
+	HTTPStatus        int `json:"http_status"`
+	RetryAfterSeconds int `json:"retry_after_seconds,omitzero"`
+	Response          any `json:"response"`
+}
+
+// errorBody is the Response of an outcome without a limit.
+type errorBody struct {
+	Error string `json:"error"`
+}
+
+func (o outcome) write(w http.ResponseWriter) {
+	if o.RetryAfterSeconds > 0 {
+		w.Header().Set("Retry-After", strconv.Itoa(o.RetryAfterSeconds))
 	}
+	httpjson.Write(w, o.HTTPStatus, o.Response)
+}
+
+// outcomeOf returns the response for the results of websocket.Server.ApplyAt.
+func outcomeOf(done websocket.Applied, err error) outcome {
+	switch {
+	case errors.Is(err, websocket.ErrHostRequired):
+		return rejection(err)
+	case err != nil:
+		return temporary(err)
+	case done.Duplicate:
+		return outcome{HTTPStatus: http.StatusOK, Response: appended{done.StreamID, true}}
+	}
+	return outcome{HTTPStatus: http.StatusCreated, Response: appended{StreamID: done.StreamID}}
+}
+
+// temporary returns the response for an error after which the client should send the request again.
+func temporary(err error) outcome {
 	o, overloaded := errors.AsType[*websocket.OverloadError](err)
 	if !overloaded {
-		w.Header().Set("Retry-After", "1")
-		httpjson.Error(w, http.StatusServiceUnavailable, err.Error())
-		return
+		return outcome{http.StatusServiceUnavailable, 1, errorBody{err.Error()}}
 	}
-	w.Header().Set("Retry-After", strconv.Itoa(max(1, int(o.RetryAfter.Round(time.Second).Seconds()))))
-	httpjson.Write(w, http.StatusTooManyRequests, struct {
+	return outcome{http.StatusTooManyRequests, max(1, int(o.RetryAfter.Round(time.Second).Seconds())), struct {
 		Error       string `json:"error"`
 		LimitReason string `json:"limit_reason"`
 		Limit       int64  `json:"limit"`
 		Current     int64  `json:"current"`
-	}{o.Detail, o.Reason, o.Limit, o.Current})
+	}{o.Detail, o.Reason, o.Limit, o.Current}}
 }
+
+func writeTemporary(w http.ResponseWriter, err error) { temporary(err).write(w) }

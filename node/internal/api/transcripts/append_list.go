@@ -1,7 +1,6 @@
 package transcripts
 
 import (
-	"bytes"
 	"context"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
@@ -9,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -35,18 +33,11 @@ var (
 	errLate = fmt.Errorf("not appended, because the list has taken more than %v", listTime)
 )
 
-// listResult has the status, the Retry-After and the body that a single append gets.
-type listResult struct {
-	HTTPStatus        int `json:"http_status"`
-	RetryAfterSeconds int `json:"retry_after_seconds,omitzero"`
-	Response          any `json:"response"`
-}
-
 // listed is a valid message of a list.
 type listed struct {
 	to     sitesession.Address
 	change websocket.Change
-	result *listResult
+	result *outcome
 }
 
 // appendList serves an append without a query. The sessions are written in parallel, and each one in order.
@@ -56,12 +47,12 @@ func (rd *Reader) appendList(w http.ResponseWriter, r *http.Request, body []byte
 		rejectRequest(w, err)
 		return
 	}
-	results := make([]listResult, len(messages))
+	results := make([]outcome, len(messages))
 	bySession := make(map[string][]listed)
 	for i, text := range messages {
 		m := listed{result: &results[i]}
 		if m.to, m.change, err = rd.parseListed(r, text); err != nil {
-			results[i] = resultOf(rejectRequest, err)
+			results[i] = rejection(err)
 			continue
 		}
 		anyHost := m.to
@@ -86,28 +77,23 @@ func (rd *Reader) appendList(w http.ResponseWriter, r *http.Request, body []byte
 		})
 	}
 	writers.Wait()
-	httpjson.Write(w, http.StatusOK, map[string][]listResult{"results": results})
+	httpjson.Write(w, http.StatusOK, map[string][]outcome{"results": results})
 }
 
 // appendInOrder appends one session's messages, until one fails for a reason that makes the client send it again.
 func (rd *Reader) appendInOrder(ctx context.Context, messages []listed, deadline time.Time) {
-	var held *listResult
+	var held *outcome
 	for _, m := range messages {
 		if held == nil && time.Now().After(deadline) {
-			held = new(resultOf(writeTemporary, errLate))
+			held = new(temporary(errLate))
 		}
 		if held != nil {
 			*m.result = *held
 			continue
 		}
-		done, err := rd.Server.ApplyAt(ctx, m.to, m.change)
-		if err == nil {
-			m.result.HTTPStatus, m.result.Response = receiptOf(done)
-			continue
-		}
-		*m.result = resultOf(writeTemporary, err)
+		*m.result = outcomeOf(rd.Server.ApplyAt(ctx, m.to, m.change))
 		if wait := m.result.RetryAfterSeconds; wait > 0 {
-			held = new(resultOf(writeTemporary, errHeld))
+			held = new(temporary(errHeld))
 			held.RetryAfterSeconds = wait
 		}
 	}
@@ -214,21 +200,3 @@ func kindName(k jsontext.Kind) string {
 	}
 	return k.String()
 }
-
-// resultOf returns what a function responds with for an error.
-func resultOf(respond func(http.ResponseWriter, error), err error) listResult {
-	w := &recorder{header: make(http.Header)}
-	respond(w, err)
-	retryAfter, _ := strconv.Atoi(w.header.Get("Retry-After")) // 0 if absent
-	return listResult{w.status, retryAfter, jsontext.Value(w.Bytes())}
-}
-
-// recorder is an http.ResponseWriter that keeps a response in memory.
-type recorder struct {
-	header http.Header
-	status int
-	bytes.Buffer
-}
-
-func (w *recorder) Header() http.Header    { return w.header }
-func (w *recorder) WriteHeader(status int) { w.status = status }

@@ -179,16 +179,19 @@ type statusError struct {
 
 func (e *statusError) Error() string { return e.text }
 
-func rejectRequest(w http.ResponseWriter, err error) {
-	status := http.StatusBadRequest
+// rejection returns the response for a request's fault.
+func rejection(err error) outcome {
+	o := outcome{HTTPStatus: http.StatusBadRequest, Response: errorBody{err.Error()}}
 	if other, ok := errors.AsType[*statusError](err); ok {
-		status = other.status
+		o.HTTPStatus = other.status
 	}
-	if status == http.StatusServiceUnavailable {
-		w.Header().Set("Retry-After", "1")
+	if o.HTTPStatus == http.StatusServiceUnavailable {
+		o.RetryAfterSeconds = 1
 	}
-	httpjson.Error(w, status, err.Error())
+	return o
 }
+
+func rejectRequest(w http.ResponseWriter, err error) { rejection(err).write(w) }
 
 // userOf returns the user of the request's token, or else the parameter user_id.
 func userOf(r *http.Request, params url.Values) (string, error) {

@@ -19,7 +19,7 @@ import (
 const splitPage = 100
 
 // split is a session that has a transcript here, and may have another elsewhere. It holds how far this one
-// has been mended with each other transcript.
+// has been reconciled with each other transcript.
 type split map[counterpart]protocol.Cursor
 
 // counterpart is another transcript. One that has moved counts as new, because its new node must learn of the split.

@@ -36,14 +36,14 @@ func (s *Store) DiskRoom() transcript.Room {
 		limit = free + others + used
 	}
 	var earlier int64
-	if used > limit/4*3 && limit != s.SetLimit { // they never take so much, so the volume has been filled since
+	if used > limit/4*3 && limit != s.MaxBytes { // they never take so much, so the volume has been filled since
 		earlier = 3 * used
 	}
 	limit, settled := s.limits.highest(limit, earlier)
 	if limit < minLimit {
 		return transcript.Room{Bytes: unlimited}
 	}
-	floor := min(volume/16, maxFloor, cmp.Or(s.SetLimit, unlimited)/8)
+	floor := min(volume/16, maxFloor, cmp.Or(s.MaxBytes, unlimited)/8)
 	room := transcript.Room{Bytes: max(min(limit/2, limit/5*4-others), floor), ForMinimum: max(limit/8, floor)}
 	s.forMinimum.Store(room.ForMinimum)
 	if !settled {

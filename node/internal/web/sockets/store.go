@@ -19,8 +19,8 @@ type Store struct {
 	Valkey    *valkeylog.Store
 	Migration *Migration
 	Gate      *admit.Gate
-	// SetLimit is AQUIFER_DB_MAX_BYTES if that is a positive number. Space returns the free and total bytes of the volume.
-	SetLimit int64
+	// MaxBytes is AQUIFER_DB_MAX_BYTES if that is a positive number. Space returns the free and total bytes of the volume.
+	MaxBytes int64
 	Space    func() (free, volume int64, err error)
 
 	forMinimum atomic.Int64 // of the last DiskRoom

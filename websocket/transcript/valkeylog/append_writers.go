@@ -8,26 +8,26 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
-// guestTime is how long a permit lasts at most.
-const guestTime = time.Second
+// permitTime is how long a permit lasts at most.
+const permitTime = time.Second
 
-// guests keeps the writers of the servers' recent appends, so that the next append to a session can use the permit. It
-// forgets them all every guestTime.
-type guests struct {
+// appendWriters keeps the writers of the servers' recent appends, so that the next append to a session can use the permit. It
+// forgets them all every permitTime.
+type appendWriters struct {
 	mu      sync.Mutex // guards the fields below
 	writers map[string]*writer
 	until   time.Time
 }
 
-// isGuests reports whether a batch is a server's append. It needs no receipt, because a repeat is a duplicate.
-func isGuests(b *transcript.Batch) bool {
+// isServerAppend reports whether a batch is a server's append. It needs no receipt, because a repeat is a duplicate.
+func isServerAppend(b *transcript.Batch) bool {
 	isOther := func(e transcript.Entry) bool { return !e.Appended() }
 	plain := b.Writer == "" && b.Seen.IsZero() && b.Swap == nil && !b.Claim
 	return plain && b.Unique && !slices.ContainsFunc(b.Entries, isOther)
 }
 
 // take returns a session's writer, or nil. The caller owns it until put.
-func (g *guests) take(session string) *writer {
+func (g *appendWriters) take(session string) *writer {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	w := g.writers[session]
@@ -35,11 +35,11 @@ func (g *guests) take(session string) *writer {
 	return w
 }
 
-func (g *guests) put(w *writer) {
+func (g *appendWriters) put(w *writer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if now := time.Now(); !now.Before(g.until) {
-		g.writers, g.until = make(map[string]*writer), now.Add(guestTime)
+		g.writers, g.until = make(map[string]*writer), now.Add(permitTime)
 	}
 	g.writers[w.session] = w
 }
