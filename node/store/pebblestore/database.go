@@ -99,7 +99,7 @@ func openPebble(o Options, v *volume, logs *purge.LogFS) (db *pebble.DB, err err
 		err = fmt.Errorf("%w: Pebble's format is %d, this program supports up to %d", store.ErrVersion, found, pebbleFormat)
 		return nil, errors.Join(err, db.Close())
 	}
-	v.compactions.start()
+	v.compactions.Start()
 	return db, nil
 }
 

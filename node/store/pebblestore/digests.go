@@ -80,7 +80,7 @@ func (s *Store) Reclaim(ctx context.Context, first, last job.ID) error {
 	if s.volume.writesBlocked() {
 		return errWritesBlocked
 	}
-	s.volume.compactions.shortenPause(tablePause)
+	s.volume.compactions.ShortenPause(tablePause)
 	return s.compactJobs(ctx, jobKinds, first[:], last[:])
 }
 

@@ -109,7 +109,7 @@ func (s *Store) CutResults(ctx context.Context, bytes int64) (total int, _ error
 			return total, err
 		}
 		if cut > 0 {
-			s.volume.compactions.shortenPause(tablePause)
+			s.volume.compactions.ShortenPause(tablePause)
 			err = s.compactJobs(ctx, payloadKinds, nil, last[:])
 		} else if !s.reclaimer.compacted.Swap(true) {
 			if err = s.compactJobs(ctx, resultKinds, nil, nil); err != nil {

@@ -27,6 +27,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/internal/disk/compaction"
 	"github.com/aquifer-fleet/aquifer/internal/disk/private"
 	"github.com/aquifer-fleet/aquifer/internal/disk/purge"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -157,7 +158,7 @@ func (o Options) withDefaults() Options {
 // a missing directory. Pebble creates and syncs it.
 func (s *Store) openVolume(ctx context.Context, o Options) error {
 	s.volume = &volume{
-		FS: o.FS, logger: o.Logger, l0: newL0Monitor(o.Logger), compactions: newCompactionScheduler(), stalls: &writeStalls{logger: o.Logger},
+		FS: o.FS, logger: o.Logger, l0: newL0Monitor(o.Logger), compactions: new(compaction.Scheduler), stalls: &writeStalls{logger: o.Logger},
 		opening: ctx, closing: s.closing, ended: s.ended, failed: make(chan struct{}), fatal: make(chan struct{}), dir: o.Dir,
 	}
 	if err := s.lock(o); err != nil {

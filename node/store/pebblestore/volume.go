@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/aquifer-fleet/aquifer/internal/disk/compaction"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -52,7 +53,7 @@ type volume struct {
 	// ballast is the reserved disk space. l0 detects tables that accumulate while compactions lack space.
 	ballast      *ballast
 	l0           *l0Monitor
-	compactions  *compactionScheduler
+	compactions  *compaction.Scheduler
 	slowOps      atomic.Int64    // writes and syncs that reached slowDiskThreshold
 	slowLog      ratelog.Limiter // limits the "disk is slow" line
 	pebbleErrors ratelog.Limiter // limits the "pebble error" line
@@ -232,7 +233,7 @@ func (v *volume) backOff(p fileKind, full bool) {
 	switch {
 	case full && p == compactionTable:
 		v.l0.compactionFailed()
-		v.compactions.pause(compactionPause) // do not block here: Pebble must first delete the partial output
+		v.compactions.Pause(compactionPause) // do not block here: Pebble must first delete the partial output
 		if abort := v.makingRoom.Load(); abort != nil {
 			(*abort)(syscall.ENOSPC)
 		}

@@ -1,4 +1,5 @@
-package pebblestore
+// Package compaction lets a store pause the compactions of a Pebble database while the disk has no room for them.
+package compaction
 
 import (
 	"sync"
@@ -7,12 +8,12 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// compactionScheduler decides when Pebble may start a compaction. It allows none until the store is open. Pebble's Open returns
+// Scheduler decides when Pebble may start a compaction. It allows none until Start. Pebble's Open returns
 // only when no compaction is running, and on a full disk a failed compaction would be retried forever.
 //
 // Pebble's default scheduler cannot be paused, and it polls ten times a second even in an idle process. This scheduler checks only
 // when a compaction or a flush ends.
-type compactionScheduler struct {
+type Scheduler struct {
 	db       pebble.DBForCompaction // set by Register before any other call
 	grantMu  sync.Mutex             // serializes grant; never acquired while holding one of db's locks
 	granters sync.WaitGroup         // counts the running calls of grant
@@ -25,13 +26,11 @@ type compactionScheduler struct {
 	pauseTimer   *time.Timer // non-nil while compactions are paused
 }
 
-func newCompactionScheduler() *compactionScheduler { return new(compactionScheduler) }
-
 // Register implements pebble.CompactionScheduler.
-func (c *compactionScheduler) Register(_ int, db pebble.DBForCompaction) { c.db = db }
+func (c *Scheduler) Register(_ int, db pebble.DBForCompaction) { c.db = db }
 
 // Unregister stops the scheduler and waits for running calls of grant to return.
-func (c *compactionScheduler) Unregister() {
+func (c *Scheduler) Unregister() {
 	c.mu.Lock()
 	c.unregistered = true
 	if c.pauseTimer != nil {
@@ -42,7 +41,7 @@ func (c *compactionScheduler) Unregister() {
 }
 
 // TrySchedule grants a slot for one compaction if a slot is free.
-func (c *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
+func (c *Scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.canRun() {
@@ -53,13 +52,13 @@ func (c *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle)
 }
 
 // canRun reports whether one more compaction may start. The caller must hold mu.
-func (c *compactionScheduler) canRun() bool {
+func (c *Scheduler) canRun() bool {
 	return c.enabled && !c.unregistered && c.pauseTimer == nil && c.running < c.db.GetAllowedWithoutPermission()
 }
 
 // UpdateGetAllowedWithoutPermission is called by Pebble after a flush, which may have raised the concurrency limit. Pebble holds
 // its own locks during the call.
-func (c *compactionScheduler) UpdateGetAllowedWithoutPermission() {
+func (c *Scheduler) UpdateGetAllowedWithoutPermission() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.canRun() {
@@ -67,16 +66,16 @@ func (c *compactionScheduler) UpdateGetAllowedWithoutPermission() {
 	}
 }
 
-// start enables compactions, including those that Pebble requested earlier.
-func (c *compactionScheduler) start() {
+// Start enables compactions, including those that Pebble requested earlier.
+func (c *Scheduler) Start() {
 	c.mu.Lock()
 	c.enabled = true
 	c.mu.Unlock()
 	c.grant()
 }
 
-// pause prevents compactions from starting for d. Without it, Pebble would retry a failed compaction immediately.
-func (c *compactionScheduler) pause(d time.Duration) {
+// Pause prevents compactions from starting for d. Without it, Pebble would retry a failed compaction immediately.
+func (c *Scheduler) Pause(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.pauseTimer != nil || c.unregistered {
@@ -90,8 +89,8 @@ func (c *compactionScheduler) pause(d time.Duration) {
 	})
 }
 
-// shortenPause ends the current pause, if any, after d.
-func (c *compactionScheduler) shortenPause(d time.Duration) {
+// ShortenPause ends the current pause, if any, after d.
+func (c *Scheduler) ShortenPause(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.pauseTimer != nil && c.pauseTimer.Stop() {
@@ -101,7 +100,7 @@ func (c *compactionScheduler) shortenPause(d time.Duration) {
 
 // grant gives free slots to waiting compactions. It counts a slot as used only after Pebble accepts it, so that a concurrent
 // TrySchedule is not denied needlessly. At worst, one extra compaction runs for a while.
-func (c *compactionScheduler) grant() {
+func (c *Scheduler) grant() {
 	if !c.beginGrant() {
 		return
 	}
@@ -125,7 +124,7 @@ func (c *compactionScheduler) grant() {
 }
 
 // beginGrant reports whether the scheduler is still registered. If so, it adds the caller to granters.
-func (c *compactionScheduler) beginGrant() bool {
+func (c *Scheduler) beginGrant() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.unregistered {
@@ -135,7 +134,7 @@ func (c *compactionScheduler) beginGrant() bool {
 }
 
 // Done releases the slot of a compaction that has ended.
-func (c *compactionScheduler) Done() {
+func (c *Scheduler) Done() {
 	c.mu.Lock()
 	c.running--
 	c.mu.Unlock()
@@ -143,10 +142,10 @@ func (c *compactionScheduler) Done() {
 }
 
 // Started does nothing, because the scheduler does not measure the cost of compactions.
-func (c *compactionScheduler) Started() {}
+func (c *Scheduler) Started() {}
 
 // MeasureCPU does nothing: see Started.
-func (c *compactionScheduler) MeasureCPU(pebble.CompactionGoroutineKind) {}
+func (c *Scheduler) MeasureCPU(pebble.CompactionGoroutineKind) {}
 
 // CumulativeStats does nothing: see Started.
-func (c *compactionScheduler) CumulativeStats(pebble.CompactionGrantHandleStats) {}
+func (c *Scheduler) CumulativeStats(pebble.CompactionGrantHandleStats) {}
