@@ -17,6 +17,9 @@ const (
 	minLimit = admit.MB
 	// A limit that has fallen applies after one or two limitDelay, because the cause is often a temporary file.
 	limitDelay = 30 * time.Minute
+	// A limit is remembered once it has held for steadyTime. Just after a compaction it is too high, because the stores
+	// still report the files that the volume already counts as free. Transcripts would then be rejected, and not trimmed.
+	steadyTime = 3 * time.Second
 	// settleTime is how long the Gate takes to count a database that has just opened, and its SpareBytes.
 	settleTime = 3 * admit.SampleAge
 	// unlimited is more than any disk has.
@@ -66,6 +69,8 @@ type recentLimits struct {
 	mu                sync.Mutex // guards the fields below
 	current, previous int64
 	first, since      time.Time // the first call, and the start of the current period
+	lowest            int64     // of the limits since lowestSince
+	lowestSince       time.Time
 }
 
 // highest takes the present limit, and an estimate of the one before the node's start. settled is false for settleTime.
@@ -76,9 +81,14 @@ func (r *recentLimits) highest(limit, beforeStart int64) (_ int64, settled bool)
 	switch {
 	case r.first.IsZero():
 		r.first, r.since, r.current = now, now, beforeStart
+		r.lowest, r.lowestSince = limit, now
 	case now.Sub(r.since) >= limitDelay:
 		r.since, r.previous, r.current = now, r.current, 0
 	}
-	r.current = max(r.current, limit)
-	return max(r.current, r.previous), now.Sub(r.first) >= settleTime
+	r.lowest = min(r.lowest, limit)
+	if now.Sub(r.lowestSince) >= steadyTime {
+		r.current = max(r.current, r.lowest)
+		r.lowest, r.lowestSince = limit, now
+	}
+	return max(limit, r.current, r.previous), now.Sub(r.first) >= settleTime
 }
