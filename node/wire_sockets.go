@@ -65,7 +65,7 @@ func (w *socketWiring) build(context.Context) error {
 		w.register(feature{Name: "transcripts", Routes: new(transcripts.Reader).Routes()}) // they respond with 404
 		return nil
 	}
-	s := &sockets.Store{Gate: w.storage.gate, MaxBytes: max(w.dbLimit(), 0), Space: w.diskSpace}
+	s := &sockets.Store{NodeID: w.cfg.memberID(), Gate: w.storage.gate, MaxBytes: max(w.dbLimit(), 0), Space: w.diskSpace}
 	w.transcripts = s
 	recorded, err := w.addTranscriptStore(s)
 	if err != nil {

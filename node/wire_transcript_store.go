@@ -10,6 +10,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/disk/backup"
 	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/sockets"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/pebblelog"
@@ -41,7 +42,7 @@ func (w *socketWiring) addTranscriptStore(s *sockets.Store) (transcript.Store, e
 		return s.Valkey, nil //nolint:nilerr // the node has had no transcripts on its disk
 	}
 	m := &sockets.Migration{
-		Store: s.Valkey, Disk: pebblelog.New(disk), Logger: w.deps.Logger,
+		Store: s.Valkey, Disk: pebblelog.New(disk), NodeID: s.NodeID, Logger: w.deps.Logger,
 		RemoveDisk: func() error { return w.deps.FS.RemoveAll(disk.Dir) },
 	}
 	s.Migration = m
@@ -59,7 +60,8 @@ func (w *socketWiring) addDiskTranscripts(s *sockets.Store, c pebblelog.Config) 
 	c.Full, c.Room = func() bool { return s.CheckDisk() != nil }, s.DiskRoom
 	s.Disk = pebblelog.New(c)
 	w.register(feature{
-		Name: "transcript store", Run: s.Disk.Run, Usage: s.Disk.Usage, Spare: s.SpareBytes, Backup: w.transcriptBackup(s.Disk),
+		Name: "transcript store", Run: s.Disk.Run, Usage: s.Disk.Usage, Spare: s.SpareBytes, Diagnose: s.Diagnose,
+		Backup: w.transcriptBackup(s.Disk),
 	})
 }
 
@@ -87,7 +89,11 @@ func (w *socketWiring) addValkeyTranscripts(s *sockets.Store) error {
 		_, err := link.Do(ctx, conn, link.FirstToRespond)
 		return err
 	}
-	w.register(feature{Name: "transcript store", Diagnose: distance.Diagnose, Run: func(ctx context.Context) error {
+	diagnose := func(f *fleetwire.Findings) {
+		s.Diagnose(f)
+		distance.Diagnose(f)
+	}
+	w.register(feature{Name: "transcript store", Diagnose: diagnose, Run: func(ctx context.Context) error {
 		defer conn.Close()
 		var measuring sync.WaitGroup
 		defer measuring.Wait()

@@ -12,9 +12,13 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 )
 
-// stepBytes is the table size that one manual compaction covers. Pebble prefers manual compactions to its own, so a single large
-// one would let level 0 grow until writes stall.
-const stepBytes = 32 << 20
+const (
+	// maxStepBytes is the table size that one manual compaction covers. Pebble prefers manual compactions to its own, so
+	// a single large one would let level 0 grow until writes stall.
+	maxStepBytes = 32 << 20
+	// stepDivisor limits a step to a part of a small volume, because a compaction needs free space for its output.
+	stepDivisor = 32
+)
 
 // Pebble purges a Pebble database. The database must have no snapshots, which would keep deleted values.
 type Pebble struct {
@@ -63,7 +67,11 @@ func (p Pebble) compact(ctx context.Context, start, end []byte) error {
 	if err != nil {
 		return err
 	}
-	for _, s := range steps(slices.Concat(levels...), start, end) {
+	size := uint64(maxStepBytes)
+	if use, err := p.FS.GetDiskUsage(p.Dir); err == nil {
+		size = min(size, use.TotalBytes/stepDivisor)
+	}
+	for _, s := range steps(slices.Concat(levels...), start, end, size) {
 		// Compact descends only one level below the range's lowest table, while other compactions may move values further.
 		for pass, done := 0, false; pass < len(levels) && !done; pass++ {
 			if done, err = p.compactOnce(ctx, s); err != nil {
@@ -99,12 +107,12 @@ type step struct {
 	bytes      uint64 // the size of the tables that start in it
 }
 
-// steps divides a key range, which the tables overlap, into steps of about stepBytes.
-func steps(tables []pebble.SSTableInfo, start, end []byte) (list []step) {
+// steps divides a key range, which the tables overlap, into steps of about the given size.
+func steps(tables []pebble.SSTableInfo, start, end []byte, size uint64) (list []step) {
 	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return bytes.Compare(a.Smallest.UserKey, b.Smallest.UserKey) })
 	next := step{start: start, end: end}
 	for _, t := range tables {
-		if key := t.Smallest.UserKey; next.bytes >= stepBytes && bytes.Compare(key, next.start) > 0 {
+		if key := t.Smallest.UserKey; next.bytes >= size && bytes.Compare(key, next.start) > 0 {
 			list = append(list, step{next.start, key, next.bytes})
 			next = step{start: key, end: end}
 		}

@@ -1,6 +1,7 @@
 package pebblelog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
@@ -19,6 +20,8 @@ const (
 	reopenPause = time.Second
 	// sweepPause is the shortest time between sweeps, which lets transcripts expire in groups.
 	sweepPause = time.Second
+	// sweepRetry is the time between sweeps while the database takes no writes.
+	sweepRetry = time.Minute
 	// usagePause is how long after a write the database's size is measured.
 	usagePause = 250 * time.Millisecond
 )
@@ -26,9 +29,9 @@ const (
 // committer is the state that belongs to the goroutine of Run.
 type committer struct {
 	*Store
-	db       *database // nil while closed
-	failure  error     // why the database is closed, until retryAt
-	retryAt  time.Time
+	db       *database        // nil while closed
+	failure  error            // why the database is closed, or open only for reading
+	retryAt  time.Time        // when to open it for writing again
 	sweep    <-chan time.Time // nil while nothing can expire
 	sweepAt  time.Time
 	sampling <-chan time.Time // nil while usage is current
@@ -70,6 +73,9 @@ func (c *committer) serve(first *operation) {
 			} else if err := op.apply(t); err != nil {
 				return err
 			}
+			if t.unwritable != nil {
+				return nil // a write would fail the reads of its batch
+			}
 			if len(c.ops) == 0 {
 				runtime.Gosched() // sessions that are about to append can share this sync
 			}
@@ -90,8 +96,14 @@ func (c *committer) commit(f func(*txn) error) error {
 		return err
 	}
 	t := &txn{db: c.db, batch: c.db.NewIndexedBatch(), retention: c.cfg.Retention, now: time.Now()}
+	t.unwritable = cmp.Or(c.failure, c.db.checkBacklog())
+	c.setUnwritable(t.unwritable != nil)
 	err := f(t)
-	if err == nil && !t.batch.Empty() {
+	switch {
+	case err != nil, t.batch.Empty():
+	case t.unwritable != nil:
+		err = t.unwritable
+	default:
 		err = t.batch.Commit(pebble.Sync)
 		c.sampleSoon()
 	}
@@ -100,10 +112,10 @@ func (c *committer) commit(f func(*txn) error) error {
 	}
 	err = errors.Join(err, t.batch.Close())
 	if failure := c.db.fs.Failure(); failure != nil {
-		c.fail(errors.Join(failure, c.close()))
+		c.fail(failure)
 		return failure
 	}
-	if t.deleted {
+	if t.deleted && err == nil {
 		c.db.purges.Deleted()
 	}
 	if t.sweepAt != 0 {
@@ -112,29 +124,66 @@ func (c *committer) commit(f func(*txn) error) error {
 	return err
 }
 
-func (c *committer) open() (err error) {
+// open opens the database for writing if it can, and else for reading.
+func (c *committer) open() error {
 	switch {
-	case c.db != nil:
-		return nil
-	case time.Now().Before(c.retryAt):
+	case c.db != nil && c.db.fs.Failure() != nil: // in a flush
+		c.fail(c.db.fs.Failure())
+	case c.db != nil && c.failure == nil:
+	case !time.Now().Before(c.retryAt):
+		c.openForWriting()
+	}
+	if c.db == nil {
 		return c.failure
 	}
-	if c.db, err = openDatabase(c.cfg); err != nil {
-		c.fail(err)
-		return err
-	}
-	c.failure = nil
-	chans.Notify(c.opened)
-	c.sample()
-	c.sweepBy(time.Now())
 	return nil
 }
 
+func (c *committer) openForWriting() {
+	if c.db != nil && c.db.fs.checkOpen() != nil { // closing would only interrupt its readers
+		c.retryAt = time.Now().Add(reopenPause)
+		return
+	}
+	_ = c.close() // it was open only for reading
+	db, err := openDatabase(c.cfg)
+	if err != nil {
+		c.fail(err)
+		return
+	}
+	if c.failure != nil {
+		c.cfg.Logger.Info("transcript database is writable again", "dir", c.cfg.Dir)
+	}
+	c.failure = nil
+	c.use(db)
+	c.sweepBy(time.Now())
+}
+
+// fail closes the database, and opens what has reached the disk for reading.
 func (c *committer) fail(err error) {
+	err = errors.Join(err, c.close())
 	if c.failure == nil {
 		c.cfg.Logger.Error("transcript database failed", "dir", c.cfg.Dir, "error", err)
 	}
-	c.failure, c.retryAt = err, time.Now().Add(reopenPause)
+	c.failure = err
+	if db, err := openForReading(c.cfg); err == nil { // otherwise the failure explains that too
+		c.use(db)
+	}
+	c.retryAt = time.Now().Add(reopenPause)
+	c.setUnwritable(true)
+}
+
+// setUnwritable also schedules a sweep, so that the state ends even if no call comes.
+func (c *committer) setUnwritable(unwritable bool) {
+	c.unwritable.Store(unwritable)
+	if unwritable {
+		c.sweepBy(time.Now().Add(sweepRetry))
+	}
+}
+
+func (c *committer) use(db *database) {
+	c.db = db
+	chans.Notify(c.opened)
+	c.sample()
 }
 
 func (c *committer) close() error {
@@ -164,8 +213,8 @@ func (c *committer) expire() {
 	})
 	c.sweep = nil
 	switch {
-	case err != nil:
-		c.sweepBy(time.Now().Add(time.Minute))
+	case err != nil, c.unwritable.Load():
+		c.sweepBy(time.Now().Add(sweepRetry))
 	case !next.IsZero():
 		c.sweepBy(next)
 	}

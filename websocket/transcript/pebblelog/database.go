@@ -7,26 +7,33 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
-	"github.com/aquifer-fleet/aquifer/internal/disk/failstop"
+	"github.com/aquifer-fleet/aquifer/internal/disk/compaction"
 	"github.com/aquifer-fleet/aquifer/internal/disk/private"
 	"github.com/aquifer-fleet/aquifer/internal/disk/purge"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 )
 
 const (
-	memtableBytes = 4 << 20
 	// cacheBytes includes the memtables, which Pebble charges to the block cache.
-	cacheBytes = 16 << 20
+	cacheBytes   = 16 << 20
+	maxMemtables = 3
+	// At stallSublevels of level 0, Pebble blocks writes until a compaction has ended.
+	stallSublevels = 32
+	// compactionPause follows a failed compaction, which Pebble would retry at once.
+	compactionPause = 5 * time.Second
 )
 
 // database is one open Pebble database with the file system that shields it from write errors.
 type database struct {
 	*pebble.DB
-	fs     *failstop.FS
+	fs     *volume
 	purges *purge.Schedule
 	files  purge.Pebble
 	purged chan struct{} // capacity 1; signals that a purge has ended
@@ -36,6 +43,9 @@ type database struct {
 	history uint64
 	cache   cache
 
+	compactions   compaction.Scheduler
+	compactionErr atomic.Pointer[error] // nil if the latest compaction has succeeded
+
 	// lifetime ends when Close starts. Close then waits for the purges, and for the calls of use, which hold open for reading.
 	lifetime context.Context
 	stop     context.CancelCauseFunc
@@ -43,43 +53,99 @@ type database struct {
 	open     sync.RWMutex
 }
 
+// openDatabase opens the database for writing. If the volume lacks the room for that, it writes nothing.
 func openDatabase(cfg Config) (*database, error) {
 	// Create the directory here, so that Pebble never works on top of one that is missing.
 	if err := cfg.FS.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, err
 	}
 	private.RestrictDatabase(cfg.FS, cfg.Logger, cfg.Dir)
-	fs, log := &failstop.FS{FS: private.FS(cfg.FS)}, pebbleLogger{cfg.Logger}
+	d, opts := newDatabase(cfg)
+	if err := d.fs.checkOpen(); err != nil {
+		return nil, err
+	}
+	if err := d.start(opts); err != nil {
+		return nil, err
+	}
+	d.compactions.Start()
+	d.purging.Go(func() { d.purges.Run(d.lifetime, cfg.Logger, d.purge) })
+	return d, nil
+}
+
+// openForReading opens a database that exists. It needs no free space, because it replays the logs into memory.
+func openForReading(cfg Config) (*database, error) {
+	d, opts := newDatabase(cfg)
+	opts.ReadOnly = true
+	if err := d.start(opts); err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+// newDatabase returns a database that is not open yet, and the options for it.
+func newDatabase(cfg Config) (*database, *pebble.Options) {
+	d := &database{
+		fs: newVolume(cfg), purges: purge.NewSchedule(), purged: make(chan struct{}, 1), history: rand.Uint64(),
+	}
+	d.files = purge.Pebble{FS: &purge.LogFS{FS: d.fs}, Dir: cfg.Dir, Kinds: string(prefixTranscript)}
+	log := pebbleLogger{cfg.Logger}
+	var reports ratelog.Limiter
 	report := func(err error) {
-		if fs.Failure() == nil { // otherwise it is a consequence of a failure that is already logged
+		if d.fs.Failure() != nil {
+			return // a consequence of a failure that is already logged
+		}
+		if _, due := reports.Allow(time.Minute); due {
 			log.Errorf("%v", err)
 		}
 	}
-	logs := &purge.LogFS{FS: fs}
 	opts := &pebble.Options{
-		FS: logs, Logger: log, FormatMajorVersion: pebble.FormatColumnarBlocks,
-		CacheSize: cacheBytes, MemTableSize: memtableBytes, MemTableStopWritesThreshold: 3,
-		L0CompactionThreshold: 8, L0StopWritesThreshold: 32,
+		FS: d.files.FS, Logger: log, FormatMajorVersion: pebble.FormatColumnarBlocks,
+		CacheSize: cacheBytes, MemTableSize: d.fs.memtableBytes(), MemTableStopWritesThreshold: maxMemtables,
+		L0CompactionThreshold: 8, L0StopWritesThreshold: stallSublevels, LBaseMaxBytes: d.fs.baseLevelBytes(),
 		EventListener: &pebble.EventListener{
 			BackgroundError: report,
 			DataCorruption:  func(info pebble.DataCorruptionInfo) { report(info.Details) },
+			CompactionEnd:   d.compactionEnded,
 		},
 	}
+	opts.TargetFileSizes[0] = d.fs.tableBytes()
+	opts.Experimental.CompactionScheduler = &d.compactions
 	for i := range opts.Levels {
 		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(10) // each new command looks up an ID that is absent
 	}
-	db, err := pebble.Open(cfg.Dir, opts)
+	return d, opts
+}
+
+func (d *database) start(opts *pebble.Options) error {
+	db, err := pebble.Open(d.files.Dir, opts)
 	if err != nil {
-		return nil, errors.Join(fs.Failure(), err)
+		return errors.Join(d.fs.Failure(), err)
 	}
-	if err := fs.Failure(); err != nil {
-		return nil, errors.Join(err, db.Close())
+	if err := d.fs.Failure(); err != nil {
+		return errors.Join(err, db.Close())
 	}
-	d := &database{DB: db, fs: fs, purges: purge.NewSchedule(), purged: make(chan struct{}, 1), history: rand.Uint64()}
+	d.DB, d.files.DB = db, db
 	d.lifetime, d.stop = context.WithCancelCause(context.Background())
-	d.files = purge.Pebble{DB: db, FS: logs, Dir: cfg.Dir, Kinds: string(prefixTranscript)}
-	d.purging.Go(func() { d.purges.Run(d.lifetime, cfg.Logger, d.purge) })
-	return d, nil
+	return nil
+}
+
+func (d *database) compactionEnded(info pebble.CompactionInfo) {
+	if info.Err == nil {
+		d.compactionErr.Store(nil)
+		return
+	}
+	d.compactionErr.Store(&info.Err)
+	d.compactions.Pause(compactionPause)
+}
+
+// checkBacklog returns an error if compactions fail and level 0 is half way to a stall. More writes would then block
+// the committer, and with it all reads, until the disk has room.
+func (d *database) checkBacklog() error {
+	failure := d.compactionErr.Load()
+	if failure == nil || d.Metrics().Levels[0].Sublevels < stallSublevels/2 {
+		return nil
+	}
+	return fmt.Errorf("compactions fail: %w", *failure)
 }
 
 // purge removes expired and trimmed entries from the disk.

@@ -2,7 +2,8 @@
 //
 // One goroutine applies all operations. It commits those that are waiting as one batch with one fsync, and returns their
 // results afterwards, so nothing is visible before it is durable. The database is created on first use. After a disk error
-// it is closed and opened again, which recovers everything that was acknowledged.
+// it is closed and opened again, which recovers everything that was acknowledged. While the disk takes no writes, it is
+// open only for reading.
 package pebblelog
 
 import (
@@ -53,6 +54,8 @@ type Store struct {
 	resized chan struct{}         // signals that usage has changed
 	opened  chan struct{}         // signals that the database has been opened
 	indexed atomic.Bool           // the index of users is complete
+	// unwritable is set while the database takes no writes.
+	unwritable atomic.Bool
 
 	mu       sync.Mutex // guards watchers
 	watchers map[transcript.Key][]*watcher
@@ -110,6 +113,9 @@ func (s *Store) LiveBytes() int64 {
 	}
 	return 0
 }
+
+// Unwritable reports whether writes fail because of a disk error or a full disk. The store has logged the cause.
+func (s *Store) Unwritable() bool { return s.unwritable.Load() }
 
 // call runs f in the committer and returns its result once the batch is durable.
 func call[T any](ctx context.Context, s *Store, session string, f func(*txn, sessionKey) (T, error)) (T, error) {

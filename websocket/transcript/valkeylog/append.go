@@ -3,6 +3,7 @@ package valkeylog
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -150,6 +151,9 @@ func (s *Store) send(ctx context.Context, w *writer, c call, b *transcript.Batch
 	if memory.short {
 		s.room.Store(nil)
 		s.requestReclaim()
+	}
+	if memory.short && errors.Is(err, transcript.ErrFull) {
+		s.fullAt.Store(time.Now().UnixNano())
 	}
 	if err != nil {
 		return r, err

@@ -155,6 +155,9 @@ func (r *reclaimer) reclaimServer(ctx context.Context, name string, server valke
 	return freed, err
 }
 
+// LastFull returns when Valkey last had no memory for a write. Without such a write, it returns the Unix epoch.
+func (s *Store) LastFull() time.Time { return time.Unix(0, s.fullAt.Load()) }
+
 // FreeBytes returns how many more bytes of transcripts fit before any are trimmed, if they spread evenly over the shards.
 func (s *Store) FreeBytes(ctx context.Context) (int64, error) {
 	servers, err := s.servers(ctx)

@@ -117,6 +117,9 @@ func TestQueuedCommandsCannotFillValkeyAndCanStillBeClaimed(t *testing.T) {
 	if used := usedMemory(server); !errors.Is(err, transcript.ErrFull) || used > maxMemory*7/8 {
 		t.Fatalf("Valkey uses %d bytes, and the error is %v", used, err)
 	}
+	if s.LastFull().Unix() == 0 {
+		t.Error("the store does not report the rejection")
+	}
 	mustAppend(t, s, "small", batch(event("e", "")))
 	if r := mustAppend(t, s, "0", claim()); len(r.Claimed) != 1 || len(payloads(t, s, "0")) < 200<<10 {
 		t.Errorf("the receipt is %+v", r)

@@ -96,6 +96,7 @@ type Store struct {
 	appends       atomic.Uint64        // numbers the appends
 	written       atomic.Int64         // their bytes
 	failedAt      atomic.Int64         // the Unix nanosecond of the last failed attempt
+	fullAt        atomic.Int64         // the same for the last write that found no memory
 	room          atomic.Pointer[room] // for the appends without a writer
 	short         chan struct{}        // signals that Valkey may be short of memory
 	indexing      sync.Map             // the set of sessions that indexSoon is adding
@@ -145,6 +146,7 @@ func (s *Store) do(ctx context.Context, c call) (reply []valkey.ValkeyMessage, r
 			failures++
 		}
 		if hasCode(err, "OOM") {
+			s.fullAt.Store(time.Now().UnixNano())
 			s.requestReclaim()
 		}
 		if err == nil || c.attempts > 0 && failures == c.attempts || errors.Is(err, link.ErrClosed) || hasCode(err, "NOKEY") {

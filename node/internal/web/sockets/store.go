@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/admit"
 	"github.com/aquifer-fleet/aquifer/websocket"
@@ -19,6 +20,7 @@ type Store struct {
 	Valkey    *valkeylog.Store
 	Migration *Migration
 	Gate      *admit.Gate
+	NodeID    string
 	// MaxBytes is AQUIFER_DB_MAX_BYTES if that is a positive number. Space returns the free and total bytes of the volume.
 	MaxBytes int64
 	Space    func() (free, volume int64, err error)
@@ -66,6 +68,21 @@ func (s *Store) Room() (records, room bool) {
 	share := s.share()
 	records = s.CheckDisk() == nil
 	return records, records && (share == 0 || s.Disk.LiveBytes() < share-share/10)
+}
+
+// Diagnose adds a fault while the store of transcripts rejects messages. A store of jobs that is full has its own.
+func (s *Store) Diagnose(f *fleetwire.Findings) {
+	switch {
+	case s.Disk == nil:
+		if time.Since(s.Valkey.LastFull()) < time.Minute {
+			f.Faultf("Valkey has had no memory for WebSocket messages in the last minute. Raise its maxmemory.")
+		}
+	case s.Disk.Unwritable():
+		f.Faultf("WebSocket messages are rejected, because %s cannot write its transcripts. See its log.", s.NodeID)
+	case s.CheckDisk() != nil && s.Gate.CheckDisk() == nil:
+		f.Faultf("WebSocket messages are rejected, because the transcripts at %s take over half of the store's limit. "+
+			"Free some disk space, or raise AQUIFER_DB_MAX_BYTES.", s.NodeID)
+	}
 }
 
 // LastExpiry returns when the last transcript on a disk expires, in Unix ms. It returns 0 if there is none. If it cannot

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -103,5 +104,45 @@ func TestRestartTrimsNothing(t *testing.T) {
 			time.Sleep(time.Minute)
 		}
 		w.call(n, "GET /websocket/sessions", "", http.StatusOK, `"records":110`)
+	})
+}
+
+func TestTrimmingLeavesASmallVolumeRoomForJobs(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		const volume = 64 << 20
+		n := w.NewNode("a")
+		n.Disk.Resize(volume)
+		n.Start()
+		var most atomic.Int64
+		n.Disk.Tap(func() { most.Store(max(most.Load(), n.Disk.Used())) })
+		for i := range 400 { // twice their room
+			body := fmt.Sprintf(`{"message_id":"%d","payload":%q}`, i, noise(128<<10))
+			w.call(n, fmt.Sprint("POST /websocket/messages?session_id=inbox&user_id=", i%20), body, http.StatusCreated, "")
+			time.Sleep(time.Second)
+		}
+		w.expectHistory(n, "user:19:inbox&last=1", "append:399")
+		if free := volume - most.Load(); free < volume/4 {
+			t.Errorf("only %d bytes were free, and a job needs a quarter of the volume to start", free)
+		}
+	})
+}
+
+func TestInboxOpensOnAVolumeWithoutAFreeByte(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		n := w.Node("a")
+		n.MayFail = true
+		w.appendNoise(n, "inbox", 3)
+		n.Disk.Resize(1)
+		for range 3 {
+			time.Sleep(2 * time.Minute) // a purge tries to flush
+			w.expectHistory(n, "inbox", "append:0", "append:1", "append:2")
+			w.call(n, "GET /websocket/transcript?session_id=inbox", "", http.StatusOK, `"records":3`)
+		}
+		w.call(n, "GET /fleet/health", "", http.StatusOK, "because a cannot write its transcripts")
+		n.Disk.Resize(nodetest.DiskSize)
+		time.Sleep(2 * time.Minute)
+		w.call(n, "GET /fleet/health", "", http.StatusOK, `"faults":[]`)
+		w.append(n, "inbox", "3", http.StatusCreated)
+		w.expectHistory(n, "inbox", "append:0", "append:1", "append:2", "append:3")
 	})
 }
