@@ -90,6 +90,7 @@ func TestShutdownWaitsOnlyForAnAnswerThatAPeerCanDeliver(t *testing.T) {
 				if named := strings.Contains(strings.Join(owner.Log(), ""), "shorten the wait"); named != (c.least > time.Minute) {
 					t.Errorf("the log names the setting: %v", named)
 				}
+				time.Sleep(time.Second) // the marker may still be on its way
 				if got := u.got.all(); !c.alone && !slices.Contains(got, "server_draining") {
 					t.Errorf("got no marker: %v", got)
 				}

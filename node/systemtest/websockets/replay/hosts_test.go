@@ -49,6 +49,9 @@ func TestHostsStayApartIfANodeStopsAfterAPartition(t *testing.T) {
 			w.appendText(nodes[0], adasChat+"&host=one.test", "1")
 			w.appendText(nodes[1], adasChat+"&host=two.test", "2")
 			w.Net.Heal(nodes[0].Machine, nodes[1].Machine)
+			w.Until(time.Minute, "the node reaches its peer", func() bool {
+				return nodes[stops].Gauge("aquifer_cluster_pruned_members") == 0
+			})
 			nodes[stops].Stop()
 			w.open(nodes[1-stops], adaAt("one.test")).expect("1", "connected")
 			w.open(nodes[1-stops], adaAt("two.test")).expect("2", "connected")

@@ -25,6 +25,7 @@ type message struct {
 	ID       string `json:"message_id"`
 	CausedBy string `json:"caused_by,omitempty"`
 	Cursor   string `json:"stream_id,omitempty"`
+	Reason   string `json:"reason,omitempty"`
 	Payload  int    `json:"payload"`
 }
 

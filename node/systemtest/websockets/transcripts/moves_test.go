@@ -179,7 +179,9 @@ func TestDrainKeepsTheTranscriptInWhichTheSessionWentOn(t *testing.T) {
 		w.chatOf("stays").talk(ams)
 		stays.talk(iad)
 		moves.talk(ams)
-		w.chatOf("moves").dial(iad, http.StatusSwitchingProtocols).CloseNow()
+		conn := w.chatOf("moves").dial(iad, http.StatusSwitchingProtocols)
+		time.Sleep(time.Second) // a backend connection that is abandoned while it opens counts as lost
+		conn.Close(websocket.StatusGoingAway, "")
 		w.Until(30*time.Second, "the drain is done", func() bool {
 			move, err := iad.Client().DrainRegion(t.Context(), "ams", false)
 			return err == nil && move.Done

@@ -27,6 +27,14 @@ func (w *world) split(first, last *nodetest.Node, n int, sessions ...string) (id
 	return ids
 }
 
+// awaitMembers waits until the nodes reach each other again. A node that stops earlier keeps its transcripts.
+func (w *world) awaitMembers(nodes ...*nodetest.Node) {
+	w.t.Helper()
+	for _, n := range nodes {
+		w.Until(time.Minute, "no member is pruned", func() bool { return n.Gauge("aquifer_cluster_pruned_members") == 0 })
+	}
+}
+
 // expectMessages checks that a session's export has each message once.
 func (w *world) expectMessages(n *nodetest.Node, session string, ids []string) {
 	w.t.Helper()
@@ -46,6 +54,7 @@ func TestNodeThatStopsAfterAPartitionHandsOffTheMessagesOfBothSides(t *testing.T
 				nodes := w.cluster("static", "", "a", "b")
 				sessions := []string{w.chatOf("s", "a", "b").id, w.chatOf("s", "b", "a").id}
 				ids := w.split(nodes[0], nodes[1], 3, sessions...)
+				w.awaitMembers(nodes...)
 				nodes[stops].Stop()
 				for _, session := range sessions {
 					w.expectMessages(nodes[1-stops], session, ids)
@@ -76,6 +85,7 @@ func TestNodesThatStopTogetherMergeThreeTranscripts(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		eachPair(w.Net.Heal)
+		w.awaitMembers(nodes...)
 		began := time.Now()
 		nodes[0].Leave()
 		nodes[1].Stop()
