@@ -36,6 +36,9 @@ routes:
   llm: {url: "http://models.example.com", rps: 20, max_concurrent: 8}
 `
 
+// siteAddress is the listen of a site's route. The node gets a free port in its place.
+const siteAddress = "127.0.0.1:3000"
+
 // testNode is a real node on a loopback port. Its connections to all named hosts go to one test server.
 type testNode struct {
 	t        *testing.T
@@ -130,7 +133,12 @@ func startNodeAt(t *testing.T, listener net.Listener, env ...string) *testNode {
 	cfg, _, err := node.FromEnv(settings, "test")
 	check(t, err)
 	n, err := node.New(cfg, node.Deps{
-		Listen: func(context.Context, string, string) (net.Listener, error) { return listener, nil },
+		Listen: func(_ context.Context, _, address string) (net.Listener, error) {
+			if address == siteAddress {
+				return listen(t), nil
+			}
+			return listener, nil
+		},
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			if !strings.HasPrefix(address, "127.0.0.1:") {
 				address = target.Listener.Addr().String()

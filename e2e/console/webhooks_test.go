@@ -1,6 +1,9 @@
 package console_test
 
 import (
+	"encoding/json"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -29,4 +32,30 @@ func TestDropAndRedeliverWebhooks(t *testing.T) {
 	p.visit("#/jobs?webhook=failed")
 	p.act("Redeliver webhooks", "This affects 2 webhooks")
 	p.confirm("2 webhooks queued on this node.")
+}
+
+func TestRedeliverToOneOfSeveralHosts(t *testing.T) {
+	t.Parallel()
+	const site = `routes: {chat: {url: "http://chat.example.com", listen: "` + siteAddress + `", anonymous: true, replay: true,
+  login_path: /me, login_field: id, session_path: /ws, session_backend: none}}`
+	file := filepath.Join(t.TempDir(), "site.yaml")
+	check(t, os.WriteFile(file, []byte(site), 0o600))
+	n := startNode(t, "CONFIG_PATH="+file)
+	inbox := client.SessionName{Route: "chat", UserID: "7", ID: "inbox"}
+	for _, host := range []string{"acme.example.com", "beta.example.com"} {
+		at := inbox
+		at.Host = host
+		_, err := n.client.Append(t.Context(), at, "welcome", json.RawMessage("1"))
+		check(t, err)
+	}
+	id := n.submit(1, client.Submission{UserID: "7", URL: "http://api.example.com/", WebhookURL: inbox.WebhookURL()})
+	p := openConsole(n, "#/jobs/"+id)
+	p.see("host_required")
+	p.press("#view .heading button")
+	p.see("Host of the session")
+	p.keys("beta.example.com\r")
+	p.see("Queued the webhook.")
+	n.awaitCount(client.Query{Webhook: "delivered"}, 1)
+	n.expect("GET", "/websocket/transcript?route=chat&user_id=7&session_id=inbox&host=beta.example.com", id)
+	n.expect("GET", "/websocket/transcript?route=chat&user_id=7&session_id=inbox&host=acme.example.com", `"records":1`)
 }
