@@ -97,12 +97,16 @@ func (rd *Reader) writeLines(w http.ResponseWriter, r *http.Request, s transcrip
 	at, records, size := after.Seq, 0, 0
 	open := func() bool { return at < s.Newest && (q.limit == 0 || records < q.limit && size < limitedBytes) }
 	for out.err == nil && open() {
-		entries, failure := rd.read(r.Context(), s, at)
+		page, failure := rd.read(r.Context(), s, at)
 		if failure != "" {
 			out.write(errorLine{"error", failure})
 			return
 		}
-		if before := min(entries[0].Cursor.Seq-1, s.Newest); before > at {
+		entries, next := page.Entries, page.Oldest
+		if len(entries) > 0 {
+			next = entries[0].Cursor.Seq
+		}
+		if before := min(next-1, s.Newest); before > at {
 			out.write(trimmedLine{"trimmed", before - at})
 			at = before
 		}
@@ -114,17 +118,19 @@ func (rd *Reader) writeLines(w http.ResponseWriter, r *http.Request, s transcrip
 	out.write(endLine{"end", s.StreamID(s.At(at)), at < s.Newest})
 }
 
-// read returns at least one entry after seq, or why it cannot.
-func (rd *Reader) read(ctx context.Context, s transcript.Summary, seq uint64) (_ []transcript.Entry, failure string) {
+// read returns a page with at least one entry after seq, unless all have been trimmed. Otherwise it returns why it cannot.
+func (rd *Reader) read(ctx context.Context, s transcript.Summary, seq uint64) (_ transcript.Page, failure string) {
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	page, err := rd.Catalog.ReadKey(limited, s.Key, s.At(seq), readBatch)
 	if err != nil {
 		rd.warn(ctx, err)
-		return nil, storeFailure
+		return page, storeFailure
 	}
-	if end := s.At(s.Newest); len(page.Entries) == 0 || page.StreamID(end) != s.StreamID(end) {
-		return nil, "the transcript expired or was lost during the export"
+	end := s.At(s.Newest)
+	emptied := page.Epoch == s.Epoch && page.Oldest > s.Newest
+	if (len(page.Entries) == 0 && !emptied) || page.StreamID(end) != s.StreamID(end) {
+		return page, "the transcript expired or was lost during the export"
 	}
-	return page.Entries, ""
+	return page, ""
 }
