@@ -20,7 +20,8 @@ const (
 	// idleTime is how long after its last entry an empty transcript stays in any case, so that its clients can resume.
 	idleTime = 10 * time.Minute
 	// maxCuts is how many transcripts are trimmed at once.
-	maxCuts = 64
+	maxCuts  = 64
+	maxFloor = 256 << 20
 )
 
 // Tenant identifies whose share of a store's room a transcript takes. With 0, the transcript is a tenant of its own.
@@ -43,6 +44,10 @@ type Room struct {
 	// ForMinimum, if it is more, applies to the entries that are within their minimum.
 	ForMinimum int64
 }
+
+// Floor returns the room that transcripts keep in a volume or a Valkey of some size that other data fills. Dropping
+// them too would free little, and what fills it may be temporary.
+func Floor(capacity int64) int64 { return min(capacity/16, maxFloor) }
 
 // Usage is what one transcript takes of a store.
 type Usage struct {

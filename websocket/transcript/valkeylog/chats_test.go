@@ -69,7 +69,8 @@ func TestRoomOfAServer(t *testing.T) {
 		transcripts, want int64
 	}{
 		{serverMemory{600, 1000, true}, 600, 450}, {serverMemory{600, 1000, true}, 400, 250},
-		{serverMemory{900, 1000, true}, 300, 50}, {serverMemory{900, 1000, false}, 300, 450},
+		{serverMemory{900, 1000, true}, 500, 75}, {serverMemory{990, 1000, true}, 20, 62},
+		{serverMemory{900, 1000, false}, 300, 450},
 		{serverMemory{used: 4 * fixedBudget}, fixedBudget, fixedBudget / 10 * 9},
 	} {
 		if got := tt.memory.room(tt.transcripts); got != tt.want {

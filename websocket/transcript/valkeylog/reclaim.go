@@ -39,14 +39,14 @@ type serverMemory struct {
 func (m serverMemory) limit() int64 { return cmp.Or(m.maxMemory/2, fixedBudget) }
 
 // room returns the bytes to which transcripts of some size are trimmed. That is a little below the limit, so that passes
-// are rare. However much other data there is, transcripts keep an eighth of the rest.
+// are rare. However much other data there is, transcripts keep an eighth of the rest, and their floor.
 func (m serverMemory) room(transcripts int64) int64 {
 	room := m.limit() / 10 * 9
 	if !m.rejects {
 		return room
 	}
 	other := max(m.used-transcripts, 0)
-	return max(room-other, (m.maxMemory-other)/8, 0)
+	return max(room-other, (m.maxMemory-other)/8, transcript.Floor(m.maxMemory))
 }
 
 // pass is how a server was left by the last pass over its transcripts.
