@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	// maxFloor bounds the room that transcripts keep on a large volume that something else fills.
-	maxFloor = 256 * admit.MB
 	// Below minLimit, not even an empty store takes a job. Such a limit is a mistake, so it deletes no chat.
 	minLimit = admit.MB
 	// A limit that has fallen applies after one or two limitDelay, because the cause is often a temporary file.
@@ -38,21 +36,28 @@ func (s *Store) DiskRoom() transcript.Room {
 	if limit == 0 && volume > 0 {
 		limit = free + others + used
 	}
-	var earlier int64
-	if used > limit/4*3 && limit != s.MaxBytes { // they never take so much, so the volume has been filled since
-		earlier = 3 * used
-	}
-	limit, settled := s.limits.highest(limit, earlier)
+	limit, settled := s.limits.highest(limit, s.limitBeforeStart(limit, volume))
 	if limit < minLimit {
 		return transcript.Room{Bytes: unlimited}
 	}
-	floor := min(volume/16, maxFloor, cmp.Or(s.MaxBytes, unlimited)/8)
+	floor := min(transcript.Floor(volume), cmp.Or(s.MaxBytes, unlimited)/8)
 	room := transcript.Room{Bytes: max(min(limit/2, limit/5*4-others), floor), ForMinimum: max(limit/8, floor)}
 	s.forMinimum.Store(room.ForMinimum)
 	if !settled {
 		return transcript.Room{Bytes: unlimited}
 	}
 	return room
+}
+
+// limitBeforeStart estimates the store's limit before another program filled the volume, or returns 0 if none has.
+// Transcripts that grew to half of that limit take three quarters of the present one once it has lost a third. A burst
+// can take them there too, but then the volume has no such share of other files.
+func (s *Store) limitBeforeStart(limit, volume int64) int64 {
+	live, onEmptyVolume := s.Disk.LiveBytes(), volume/5*4
+	if live > limit/4*3 && limit < onEmptyVolume/3*2 && limit != s.MaxBytes {
+		return 3 * live
+	}
+	return 0
 }
 
 // SpareBytes returns the disk space that transcripts take only while jobs leave it. It does not use the Gate.
@@ -68,19 +73,26 @@ func (s *Store) SpareBytes() int64 {
 type recentLimits struct {
 	mu                sync.Mutex // guards the fields below
 	current, previous int64
-	first, since      time.Time // the first call, and the start of the current period
+	first             time.Time // the first call
+	since             time.Time // the start of the current period; zero for settleTime
 	lowest            int64     // of the limits since lowestSince
 	lowestSince       time.Time
 }
 
-// highest takes the present limit, and an estimate of the one before the node's start. settled is false for settleTime.
+// highest takes the present limit, and an estimate of the one before the node's start. settled is false for settleTime,
+// in which neither counts.
 func (r *recentLimits) highest(limit, beforeStart int64) (_ int64, settled bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
+	if r.first.IsZero() {
+		r.first = now
+	}
 	switch {
-	case r.first.IsZero():
-		r.first, r.since, r.current = now, now, beforeStart
+	case now.Sub(r.first) < settleTime:
+		return limit, false
+	case r.since.IsZero():
+		r.since, r.current = now, beforeStart
 		r.lowest, r.lowestSince = limit, now
 	case now.Sub(r.since) >= limitDelay:
 		r.since, r.previous, r.current = now, r.current, 0
@@ -90,5 +102,5 @@ func (r *recentLimits) highest(limit, beforeStart int64) (_ int64, settled bool)
 		r.current = max(r.current, r.lowest)
 		r.lowest, r.lowestSince = limit, now
 	}
-	return max(limit, r.current, r.previous), now.Sub(r.first) >= settleTime
+	return max(limit, r.current, r.previous), true
 }

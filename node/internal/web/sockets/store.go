@@ -53,13 +53,16 @@ func (s *Store) share() int64 {
 
 // CheckDisk returns an error while the node is over its disk limit or transcripts take more than half of that limit.
 func (s *Store) CheckDisk() *fault.Error {
+	if e := s.Gate.CheckDisk(); e != nil {
+		return e
+	}
 	if share, used := s.share(), s.Disk.LiveBytes(); share > 0 && used > share {
 		return &fault.Error{
 			Kind: fault.Overloaded, Detail: "WebSocket transcripts take more than half of AQUIFER_DB_MAX_BYTES",
 			Limit: &fault.Limit{Reason: "db_size", Limit: share, Current: used},
 		}
 	}
-	return s.Gate.CheckDisk()
+	return nil
 }
 
 // Room reports whether the node can record new sessions, and whether it also has room for the transcripts of others.

@@ -59,6 +59,7 @@ func TestChatsYieldToJobsAndOneUsersFloodCostsOthersNothing(t *testing.T) {
 			w.appendNoise(n, fmt.Sprint(i, "&user_id=eve"), 20)
 		}
 		w.call(n, "GET /websocket/sessions?user_id=eve", "", http.StatusOK, `"records":0,"trimmed":20`)
+		w.call(n, "GET /websocket/transcript?session_id=0&user_id=eve", "", http.StatusOK, `"missing":20}`+"\n"+`{"kind":"end"`)
 		w.Target("t.test")
 		for i := range 70 { // over half of the limit
 			const job = `{"user_id":"bob","idempotent_key":"%d","method":"POST","url":"http://t.test/","delay_ms":300000,"body":%q}`
@@ -85,7 +86,8 @@ func TestVolumeThatIsFullForAWhileCostsNoEntry(t *testing.T) {
 		time.Sleep(time.Minute)
 		n.Disk.Resize(n.Disk.Used() + 1<<20)
 		time.Sleep(time.Minute)
-		w.append(n, "inbox", "more", http.StatusTooManyRequests)
+		const message = `{"message_id":"more","payload":1}`
+		w.call(n, "POST /websocket/messages?session_id=inbox", message, http.StatusTooManyRequests, "the disk is full")
 		w.expectHistory(n, "inbox&last=1", "append:59")
 		w.call(n, "GET /websocket/sessions", "", http.StatusOK, `"records":60`)
 		n.Disk.Resize(nodetest.DiskSize)
@@ -145,4 +147,20 @@ func TestInboxOpensOnAVolumeWithoutAFreeByte(t *testing.T) {
 		w.append(n, "inbox", "3", http.StatusCreated)
 		w.expectHistory(n, "inbox", "append:0", "append:1", "append:2", "append:3")
 	})
+}
+
+func TestTrimmingResumesAfterARestartAboveTheLimit(t *testing.T) {
+	for name, volume := range map[string]int64{"just above": 72 << 20, "far above": 52 << 20} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(_ *testing.T, w *world) {
+				n := w.Node("a")
+				w.appendNoise(n, "inbox", 110)
+				n.Stop()
+				n.Disk.Resize(volume)
+				n.Start()
+				time.Sleep(time.Minute)
+				w.append(n, "inbox", "more", http.StatusCreated)
+			})
+		})
+	}
 }
