@@ -1,4 +1,4 @@
-// Package compaction lets a store pause the compactions of a Pebble database while the disk has no room for them.
+// Package compaction fits the compactions of a Pebble database to its volume, and pauses them while it has no room.
 package compaction
 
 import (

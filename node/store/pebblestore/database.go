@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 
+	"github.com/aquifer-fleet/aquifer/internal/disk/compaction"
 	"github.com/aquifer-fleet/aquifer/internal/disk/purge"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -79,6 +80,9 @@ func openPebble(o Options, v *volume, logs *purge.LogFS) (db *pebble.DB, err err
 	}
 	// A compaction needs free space for about ten tables, so they are smaller on a small volume. 2 MiB is Pebble's default.
 	opts.TargetFileSizes[0] = int64(opts.MemTableSize / 4)
+	if use, err := o.FS.GetDiskUsage(existingAncestor(o)); err == nil {
+		opts.LBaseMaxBytes = compaction.BaseLevelBytes(use.TotalBytes)
+	}
 	opts.Experimental.CompactionScheduler = v.compactions
 	for i := range opts.Levels {
 		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(10)

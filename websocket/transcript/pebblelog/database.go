@@ -101,7 +101,7 @@ func newDatabase(cfg Config) (*database, *pebble.Options) {
 	opts := &pebble.Options{
 		FS: d.files.FS, Logger: log, FormatMajorVersion: pebble.FormatColumnarBlocks,
 		CacheSize: cacheBytes, MemTableSize: d.fs.memtableBytes(), MemTableStopWritesThreshold: maxMemtables,
-		L0CompactionThreshold: 8, L0StopWritesThreshold: stallSublevels, LBaseMaxBytes: d.fs.baseLevelBytes(),
+		L0CompactionThreshold: 8, L0StopWritesThreshold: stallSublevels, LBaseMaxBytes: compaction.BaseLevelBytes(d.fs.scale),
 		EventListener: &pebble.EventListener{
 			BackgroundError: report,
 			DataCorruption:  func(info pebble.DataCorruptionInfo) { report(info.Details) },

@@ -6,14 +6,15 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/aquifer-fleet/aquifer/internal/disk/compaction"
 	"github.com/aquifer-fleet/aquifer/internal/disk/failstop"
 	"github.com/aquifer-fleet/aquifer/internal/disk/private"
 )
 
 const (
-	// The sizes of a database's parts follow that of its volume, between these two.
-	smallVolume, largeVolume = 64 << 20, 1 << 30
-	maxMemtableBytes         = 4 << 20
+	// The sizes of a database's parts follow that of its volume, from smallVolume to compaction.LargeVolume.
+	smallVolume      = 64 << 20
+	maxMemtableBytes = 4 << 20
 )
 
 // volume is the file system of one open database, which shares the disk with the store of jobs.
@@ -29,22 +30,21 @@ const (
 type volume struct {
 	*failstop.FS
 	dir   string
-	scale uint64 // the size of the volume, from smallVolume to largeVolume
+	scale uint64 // the size of the volume, within those bounds
 }
 
 func newVolume(cfg Config) *volume {
-	v := &volume{FS: &failstop.FS{FS: private.FS(cfg.FS)}, dir: cfg.Dir, scale: largeVolume}
+	v := &volume{FS: &failstop.FS{FS: private.FS(cfg.FS)}, dir: cfg.Dir, scale: compaction.LargeVolume}
 	if use, err := v.GetDiskUsage(v.dir); err == nil {
-		v.scale = min(max(use.TotalBytes, smallVolume), largeVolume)
+		v.scale = min(max(use.TotalBytes, smallVolume), compaction.LargeVolume)
 	}
 	return v
 }
 
 func (v *volume) memtableBytes() uint64 { return min(v.scale/128, maxMemtableBytes) }
 
-// baseLevelBytes and tableBytes are Pebble's defaults on a large volume.
-func (v *volume) baseLevelBytes() int64 { return int64(v.scale / 16) }
-func (v *volume) tableBytes() int64     { return int64(v.scale / 512) }
+// tableBytes is Pebble's default on a large volume.
+func (v *volume) tableBytes() int64 { return int64(v.scale / 512) }
 
 // openBytes returns the free space that opening needs: for the tables of all memtables, and for a new log.
 func (v *volume) openBytes() uint64 { return (maxMemtables + 1) * v.memtableBytes() }
