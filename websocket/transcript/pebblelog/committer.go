@@ -73,7 +73,7 @@ func (c *committer) serve(first *operation) {
 			} else if err := op.apply(t); err != nil {
 				return err
 			}
-			if t.unwritable != nil {
+			if c.unwritable.Load() {
 				return nil // a write would fail the reads of its batch
 			}
 			if len(c.ops) == 0 {
@@ -96,13 +96,13 @@ func (c *committer) commit(f func(*txn) error) error {
 		return err
 	}
 	t := &txn{db: c.db, batch: c.db.NewIndexedBatch(), retention: c.cfg.Retention, now: time.Now()}
-	t.unwritable = cmp.Or(c.failure, c.db.checkBacklog())
-	c.setUnwritable(t.unwritable != nil)
+	unwritable := cmp.Or(c.failure, c.db.checkBacklog())
+	c.setUnwritable(unwritable != nil)
 	err := f(t)
 	switch {
 	case err != nil, t.batch.Empty():
-	case t.unwritable != nil:
-		err = t.unwritable
+	case unwritable != nil:
+		err = unwritable
 	default:
 		err = t.batch.Commit(pebble.Sync)
 		c.sampleSoon()

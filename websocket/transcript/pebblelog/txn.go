@@ -26,8 +26,6 @@ type txn struct {
 	deleted   bool   // entries were deleted, so a purge will be needed
 	scanned   int    // bytes
 	encoded   bytes.Buffer
-	// unwritable is the error that the batch gets if it has any change.
-	unwritable error
 }
 
 // get decodes the value of key into v, and leaves v alone if there is none.

@@ -153,7 +153,10 @@ func TestTrimmingResumesAfterARestartAboveTheLimit(t *testing.T) {
 	for name, volume := range map[string]int64{"just above": 72 << 20, "far above": 52 << 20} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(_ *testing.T, w *world) {
-				n := w.Node("a")
+				n := w.NewNode("a")
+				n.MayFail = true // a compaction may lack room at first
+				n.Disk.Resize(100 << 20)
+				n.Start()
 				w.appendNoise(n, "inbox", 110)
 				n.Stop()
 				n.Disk.Resize(volume)
