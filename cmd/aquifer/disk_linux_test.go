@@ -85,15 +85,25 @@ func awaitAccepted(t *testing.T, c *client.Client, o *testJob) {
 // fillWithJobs submits large jobs until one is rejected. It fails if too few were accepted for the test.
 func fillWithJobs(t *testing.T, c *client.Client, w *world, p *gatedTarget) ([]*testJob, *client.Error) {
 	t.Helper()
+	const needed = 40
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
 	var orders []*testJob
 	noise := rand.NewChaCha8([32]byte{}) // incompressible, so that it really takes space
 	for n := range 1000 {
 		o := newTestJob(w, "early", fmt.Sprint("k", n), "", "/fast")
 		o.URL, o.Body = p.server.URL, make([]byte, 50<<10)
 		_, _ = noise.Read(o.Body)
+		if n < needed { // a sample of the store's size can be stale, and then rejects a job for a moment
+			if err := o.submit(ctx, c); err != nil {
+				t.Fatalf("only %d jobs were accepted: %v", n, err)
+			}
+			orders = append(orders, o)
+			continue
+		}
 		r, err := c.Submit(t.Context(), o.Submission)
 		var refused *client.Error
-		if errors.As(err, &refused) && n >= 40 {
+		if errors.As(err, &refused) {
 			return orders, refused
 		}
 		if err != nil {
