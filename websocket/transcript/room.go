@@ -20,7 +20,8 @@ const (
 	// idleTime is how long after its last entry an empty transcript stays in any case, so that its clients can resume.
 	idleTime = 10 * time.Minute
 	// maxCuts is how many transcripts are trimmed at once.
-	maxCuts  = 64
+	maxCuts = 64
+	// maxFloor bounds Floor, so that transcripts leave a large volume to the data that fills it.
 	maxFloor = 256 << 20
 )
 

@@ -96,7 +96,7 @@ func (c *committer) commit(f func(*txn) error) error {
 		return err
 	}
 	t := &txn{db: c.db, batch: c.db.NewIndexedBatch(), retention: c.cfg.Retention, now: time.Now()}
-	unwritable := cmp.Or(c.failure, c.db.checkBacklog())
+	unwritable := cmp.Or(c.failure, c.db.checkStall())
 	c.setUnwritable(unwritable != nil)
 	err := f(t)
 	switch {
@@ -127,11 +127,11 @@ func (c *committer) commit(f func(*txn) error) error {
 // open opens the database for writing if it can, and else for reading.
 func (c *committer) open() error {
 	switch {
-	case c.db != nil && c.db.fs.Failure() != nil: // in a flush
+	case c.db != nil && c.db.fs.Failure() != nil: // a flush has failed since the last commit
 		c.fail(c.db.fs.Failure())
-	case c.db != nil && c.failure == nil:
+	case c.db != nil && c.failure == nil: // it is open for writing
 	case !time.Now().Before(c.retryAt):
-		c.openForWriting()
+		c.tryWriting()
 	}
 	if c.db == nil {
 		return c.failure
@@ -139,13 +139,13 @@ func (c *committer) open() error {
 	return nil
 }
 
-func (c *committer) openForWriting() {
-	if c.db != nil && c.db.fs.checkOpen() != nil { // closing would only interrupt its readers
+func (c *committer) tryWriting() {
+	if c.db != nil && c.db.fs.checkRoomToOpen() != nil { // closing would only interrupt its readers
 		c.retryAt = time.Now().Add(reopenPause)
 		return
 	}
 	_ = c.close() // it was open only for reading
-	db, err := openDatabase(c.cfg)
+	db, err := openForWriting(c.cfg)
 	if err != nil {
 		c.fail(err)
 		return
@@ -154,7 +154,7 @@ func (c *committer) openForWriting() {
 		c.cfg.Logger.Info("transcript database is writable again", "dir", c.cfg.Dir)
 	}
 	c.failure = nil
-	c.use(db)
+	c.setDatabase(db)
 	c.sweepBy(time.Now())
 }
 
@@ -166,7 +166,7 @@ func (c *committer) fail(err error) {
 	}
 	c.failure = err
 	if db, err := openForReading(c.cfg); err == nil { // otherwise the failure explains that too
-		c.use(db)
+		c.setDatabase(db)
 	}
 	c.retryAt = time.Now().Add(reopenPause)
 	c.setUnwritable(true)
@@ -180,7 +180,7 @@ func (c *committer) setUnwritable(unwritable bool) {
 	}
 }
 
-func (c *committer) use(db *database) {
+func (c *committer) setDatabase(db *database) {
 	c.db = db
 	chans.Notify(c.opened)
 	c.sample()

@@ -53,18 +53,18 @@ type database struct {
 	open     sync.RWMutex
 }
 
-// openDatabase opens the database for writing. If the volume lacks the room for that, it writes nothing.
-func openDatabase(cfg Config) (*database, error) {
+// openForWriting opens or creates the database. Without room it does not try, because a failed start leaves tables behind.
+func openForWriting(cfg Config) (*database, error) {
 	// Create the directory here, so that Pebble never works on top of one that is missing.
 	if err := cfg.FS.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, err
 	}
 	private.RestrictDatabase(cfg.FS, cfg.Logger, cfg.Dir)
 	d, opts := newDatabase(cfg)
-	if err := d.fs.checkOpen(); err != nil {
+	if err := d.fs.checkRoomToOpen(); err != nil {
 		return nil, err
 	}
-	if err := d.start(opts); err != nil {
+	if err := d.openPebble(opts); err != nil {
 		return nil, err
 	}
 	d.compactions.Start()
@@ -76,7 +76,7 @@ func openDatabase(cfg Config) (*database, error) {
 func openForReading(cfg Config) (*database, error) {
 	d, opts := newDatabase(cfg)
 	opts.ReadOnly = true
-	if err := d.start(opts); err != nil {
+	if err := d.openPebble(opts); err != nil {
 		return nil, err
 	}
 	return d, nil
@@ -89,21 +89,24 @@ func newDatabase(cfg Config) (*database, *pebble.Options) {
 	}
 	d.files = purge.Pebble{FS: &purge.LogFS{FS: d.fs}, Dir: cfg.Dir, Kinds: string(prefixTranscript)}
 	log := pebbleLogger{cfg.Logger}
-	var reports ratelog.Limiter
 	report := func(err error) {
-		if d.fs.Failure() != nil {
-			return // a consequence of a failure that is already logged
-		}
-		if _, due := reports.Allow(time.Minute); due {
+		if d.fs.Failure() == nil { // otherwise it is a consequence of a failure that is already logged
 			log.Errorf("%v", err)
+		}
+	}
+	var retryLog ratelog.Limiter // a compaction without room fails again after each compactionPause
+	reportRetried := func(err error) {
+		if _, due := retryLog.Allow(time.Minute); due {
+			report(err)
 		}
 	}
 	opts := &pebble.Options{
 		FS: d.files.FS, Logger: log, FormatMajorVersion: pebble.FormatColumnarBlocks,
 		CacheSize: cacheBytes, MemTableSize: d.fs.memtableBytes(), MemTableStopWritesThreshold: maxMemtables,
-		L0CompactionThreshold: 8, L0StopWritesThreshold: stallSublevels, LBaseMaxBytes: compaction.BaseLevelBytes(d.fs.scale),
+		L0CompactionThreshold: 8, L0StopWritesThreshold: stallSublevels,
+		LBaseMaxBytes: compaction.BaseLevelBytes(d.fs.scale),
 		EventListener: &pebble.EventListener{
-			BackgroundError: report,
+			BackgroundError: reportRetried,
 			DataCorruption:  func(info pebble.DataCorruptionInfo) { report(info.Details) },
 			CompactionEnd:   d.compactionEnded,
 		},
@@ -116,7 +119,7 @@ func newDatabase(cfg Config) (*database, *pebble.Options) {
 	return d, opts
 }
 
-func (d *database) start(opts *pebble.Options) error {
+func (d *database) openPebble(opts *pebble.Options) error {
 	db, err := pebble.Open(d.files.Dir, opts)
 	if err != nil {
 		return errors.Join(d.fs.Failure(), err)
@@ -138,9 +141,9 @@ func (d *database) compactionEnded(info pebble.CompactionInfo) {
 	d.compactions.Pause(compactionPause)
 }
 
-// checkBacklog returns an error if compactions fail and level 0 is half way to a stall. More writes would then block
+// checkStall returns an error if compactions fail and level 0 is half way to a stall. More writes would then block
 // the committer, and with it all reads, until the disk has room.
-func (d *database) checkBacklog() error {
+func (d *database) checkStall() error {
 	failure := d.compactionErr.Load()
 	if failure == nil || d.Metrics().Levels[0].Sublevels < stallSublevels/2 {
 		return nil

@@ -30,7 +30,7 @@ const (
 type volume struct {
 	*failstop.FS
 	dir   string
-	scale uint64 // the size of the volume, within those bounds
+	scale uint64 // the size of the volume, from smallVolume to compaction.LargeVolume
 }
 
 func newVolume(cfg Config) *volume {
@@ -49,8 +49,8 @@ func (v *volume) tableBytes() int64 { return int64(v.scale / 512) }
 // openBytes returns the free space that opening needs: for the tables of all memtables, and for a new log.
 func (v *volume) openBytes() uint64 { return (maxMemtables + 1) * v.memtableBytes() }
 
-// checkOpen returns ENOSPC if the volume has less than openBytes.
-func (v *volume) checkOpen() error { return v.checkFree(v.openBytes()) }
+// checkRoomToOpen returns ENOSPC if the volume has less than openBytes.
+func (v *volume) checkRoomToOpen() error { return v.checkFree(v.openBytes()) }
 
 // checkFree returns ENOSPC if the volume is known to have less free space.
 func (v *volume) checkFree(bytes uint64) error {
@@ -66,7 +66,7 @@ func (v *volume) Create(name string, category vfs.DiskWriteCategory) (vfs.File, 
 	if category != "pebble-compaction" || v.Failure() != nil {
 		return v.FS.Create(name, category)
 	}
-	f, err := v.FS.FS.Create(name, category)
+	f, err := v.FS.FS.Create(name, category) // below failstop, which would hide its errors from Pebble
 	if err != nil {
 		return nil, err
 	}

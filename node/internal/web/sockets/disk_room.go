@@ -50,8 +50,9 @@ func (s *Store) DiskRoom() transcript.Room {
 }
 
 // limitBeforeStart estimates the store's limit before another program filled the volume, or returns 0 if none has.
-// Transcripts that grew to half of that limit take three quarters of the present one once it has lost a third. A burst
-// can take them there too, but then the volume has no such share of other files.
+// Transcripts grow to half of the limit, so a share of three quarters suggests that the limit has lost a third. A burst
+// of appends can overshoot as far on a small volume, so other files must also take a third of the volume. The estimate
+// is high enough that nothing is trimmed.
 func (s *Store) limitBeforeStart(limit, volume int64) int64 {
 	live, onEmptyVolume := s.Disk.LiveBytes(), volume/5*4
 	if live > limit/4*3 && limit < onEmptyVolume/3*2 && limit != s.MaxBytes {

@@ -164,7 +164,7 @@ func (m *Migration) move(ctx context.Context, key transcript.Key) error {
 // Diagnose adds a fault while Valkey has no room for the rest.
 func (m *Migration) Diagnose(f *fleetwire.Findings) {
 	if n := m.stuck.Load(); n > 0 && m.Active() {
-		f.Faultf("%d WebSocket transcripts stay on the disk of %s, because Valkey has no room for them. Each moves when it is "+
-			"used, which trims others. Set or raise Valkey's maxmemory.", n, m.NodeID)
+		f.Faultf("%d WebSocket transcripts stay on the disk of %s, because Valkey has no room for them. "+
+			"Each moves when it is used, which trims others. Set or raise Valkey's maxmemory.", n, m.NodeID)
 	}
 }
