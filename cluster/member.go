@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/display"
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 )
 
 // State is a member's lifecycle state.
@@ -42,6 +43,8 @@ type Member struct {
 	ActiveTenants int `json:"active_users,omitempty"`
 	// Version is the node's software version. It is informational.
 	Version string `json:"version,omitempty"`
+	// Protocol is the node's version of the protocol between nodes. A static member list does not have it.
+	Protocol protocol.Version `json:"protocol,omitempty"`
 }
 
 const (

@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/cluster/gossip"
 	"github.com/aquifer-fleet/aquifer/internal/version"
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/crosssite"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/tracing"
@@ -66,6 +67,7 @@ func (c ClusterConfig) self() cluster.Member {
 	address, _ := cluster.ParseAddress(c.SelfAddr) // Validate rejects an invalid address
 	return cluster.Member{
 		ID: c.SelfID, Address: address, Region: c.Region, State: cluster.Active, Capacity: c.MaxActiveUsers, Version: version.String(),
+		Protocol: protocol.Current,
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/fleet/diagnosis"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
@@ -86,6 +87,7 @@ func (w *peerWiring) addCensus(context.Context) error {
 	var self atomic.Pointer[census.Entry]
 	self.Store(&census.Entry{
 		ID: t.ID, Region: t.Region, Address: w.cfg.Cluster.self().Address, StartedAt: time.Now().UnixMilli(), Unreplicated: w.storage.replicator == nil,
+		Protocol: protocol.Current,
 	})
 	t.Self = func() census.Entry {
 		e := *self.Load()

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 )
 
 // A static list only seeds the table. A node names its cluster's members in its signed response to a probe, and the prober adds
@@ -51,8 +52,10 @@ func (rt *Router) probePath() string {
 	return "/ready"
 }
 
-// ExchangeMembers adds the node's cluster to the header of the response to r, if r is another node's signed probe.
+// ExchangeMembers adds the node's protocol version to the header of the response to r. If r is another node's signed
+// probe, it also adds the node's cluster.
 func (rt *Router) ExchangeMembers(header http.Header, r *http.Request) {
+	header.Set(protocol.Header, protocol.Current.String())
 	if hop, _ := cluster.HopOf(r); !hop.Sealed {
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 )
 
 const (
@@ -115,6 +116,7 @@ func (rt *Router) probe(ctx context.Context, n nodeAddr, send func(*http.Request
 	if err := rt.learnMembers(n, req, resp.Header); err != nil {
 		return err
 	}
+	rt.table.update(n.region, n.url, func(e *endpoint) { e.protocol = protocol.Parse(resp.Header.Get(protocol.Header)) })
 	if resp.StatusCode != http.StatusOK {
 		return &notReadyError{resp.StatusCode, parseRejection(body).Error, resp.Header.Get(LoadHeader)}
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/http"
 	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 )
 
 // LoadHeader is the response header in which a node reports its load to the other regions. The Router does not interpret it.
@@ -18,6 +20,8 @@ type Node struct {
 	// Load is the LoadHeader of the latest probe, which ended at Probed.
 	Load   string
 	Probed time.Time
+	// Protocol is the version in the response to that probe.
+	Protocol protocol.Version
 }
 
 // Nodes returns the live nodes of each other region, and those that report a load although they are not ready. A region without
@@ -40,7 +44,9 @@ func (rt *Router) nodes(include func(*endpoint) bool) map[string][]Node {
 		all[region] = nil
 		for _, e := range endpoints {
 			if include(&e) {
-				all[region] = append(all[region], Node{Region: region, URL: e.url, RoundTrip: e.latency, Load: e.load, Probed: e.measured})
+				all[region] = append(all[region], Node{
+					Region: region, URL: e.url, RoundTrip: e.latency, Load: e.load, Probed: e.measured, Protocol: e.protocol,
+				})
 			}
 		}
 	}

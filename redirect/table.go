@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 	"github.com/aquifer-fleet/aquifer/redirect/internal/tour"
 )
 
@@ -24,6 +25,8 @@ type endpoint struct {
 	heard    time.Time     // last response of any kind
 	load     string        // LoadHeader of the last probe
 	err      string        // why the node is not live
+
+	protocol protocol.Version // of the last response to a probe
 
 	probing    bool          // a background probe is in flight
 	sinceProbe time.Duration // since the start of the last one

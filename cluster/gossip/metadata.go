@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 )
 
 // wireMeta is the encoded form of a node's metadata. The node's ID is its memberlist name. Field numbers never change, and every
@@ -28,6 +29,8 @@ type wireMeta struct {
 	Settled bool `cbor:"8,keyasint,omitempty"`
 	// FleetRegion is Config.Region. It cannot go into Region, because v0.12.0 rejects a member whose Region differs from its own.
 	FleetRegion string `cbor:"9,keyasint,omitempty"`
+	// Protocol is missing from the metadata of v0.13.0.
+	Protocol protocol.Version `cbor:"10,keyasint,omitempty"`
 }
 
 // nodeMeta is a node's decoded metadata.
@@ -78,6 +81,7 @@ func (codec) encode(t nodeMeta) ([]byte, error) {
 	m := t.member
 	b, err := cbor.Marshal(wireMeta{
 		m.Address, m.Region, m.State, m.Capacity, m.ActiveTenants, m.Version, t.started.UnixMilli(), t.settled, t.region,
+		m.Protocol,
 	})
 	return append([]byte{formatVersion}, b...), err
 }
@@ -100,7 +104,7 @@ func (c codec) decode(id string, b []byte) (nodeMeta, error) {
 	}
 	m := cluster.Member{
 		ID: id, Address: address, Region: k.Region, State: k.State,
-		Capacity: k.Capacity, ActiveTenants: k.Tenants, Version: k.Version,
+		Capacity: k.Capacity, ActiveTenants: k.Tenants, Version: k.Version, Protocol: k.Protocol,
 	}
 	return nodeMeta{m, time.UnixMilli(k.Started), k.Settled, k.FleetRegion}, m.Check()
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -170,6 +171,22 @@ func TestHeirsAreIntactOnlyIfNoneMayHaveLostItsDisk(t *testing.T) {
 		table.Cluster, table.Self = lonely{tt.err}, func() Entry { return Entry{ID: "a", StartedAt: now - 9000} }
 		if got := table.HeirsIntact(t.Context(), "gone"); got != tt.want {
 			t.Errorf("an heir that has %s: got %v", name, got)
+		}
+	}
+}
+
+func TestProtocolOutlivesARelayThatDropsItButNotARestart(t *testing.T) {
+	now := time.Now().UnixMilli()
+	table := load(t, records{}, Entry{ID: "b", At: now, StartedAt: 1, Protocol: protocol.Table})
+	table.add(Entry{ID: "b", At: now + 1, StartedAt: 1})
+	table.save(t.Context())
+	for _, table := range []*Table{table, load(t, table.Records.(records))} {
+		if got := table.Protocol("b"); got != protocol.Table {
+			t.Errorf("after a relay: got %v", got)
+		}
+		table.add(Entry{ID: "b", At: now + 2, StartedAt: now + 2})
+		if got := table.Protocol("b"); got != protocol.Oldest {
+			t.Errorf("after a rollback: got %v", got)
 		}
 	}
 }

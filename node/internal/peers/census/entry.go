@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -61,6 +62,8 @@ type Entry struct {
 	TranscriptsUntil int64 `json:"transcripts_until,omitempty"`
 
 	TranscriptStore TranscriptStore `json:"transcript_store,omitempty"`
+	// Protocol is the version of the process that began at StartedAt. v0.13.0 drops it from the entries that it relays.
+	Protocol protocol.Version `json:"protocol,omitempty"`
 
 	// LeftAt is when a member list first lacked the node after this report.
 	LeftAt     int64    `json:"left_at,omitempty"`
@@ -103,7 +106,7 @@ func (e Entry) with(evidence Evidence, at time.Time) Entry {
 	if evidence&Released != 0 { // a final report in the node's name
 		e = Entry{
 			ID: e.ID, Region: e.Region, Address: e.Address, At: max(at.UnixMilli(), e.version()+1), Leaving: true, Stopped: true,
-			Evidence: e.Evidence, ClearedBefore: e.ClearedBefore,
+			Evidence: e.Evidence, ClearedBefore: e.ClearedBefore, Protocol: e.Protocol,
 		}
 	}
 	e.Evidence, e.EvidenceAt = e.Evidence|evidence, max(at.UnixMilli(), e.version())
@@ -117,6 +120,9 @@ func merge(a, b Entry) Entry {
 	}
 	if a.version() == b.version() {
 		a.LeftAt = max(a.LeftAt, b.LeftAt)
+	}
+	if a.StartedAt == b.StartedAt { // another process may run an earlier release
+		a.Protocol = max(a.Protocol, b.Protocol)
 	}
 	if a.StartedAt <= b.StartedAt { // a later process may use another Valkey, with another clock
 		a.ClearedBefore = max(a.ClearedBefore, b.ClearedBefore)

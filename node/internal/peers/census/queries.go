@@ -8,6 +8,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -112,6 +113,15 @@ func (t *Table) HeirsIntact(ctx context.Context, id string) bool {
 		responds, _ := t.Probe(ctx, e.ID, e.Address)
 		return e.StartedAt > left || !responds
 	})
+}
+
+// Protocol returns the protocol version in a member's latest report.
+func (t *Table) Protocol(id string) protocol.Version { return t.member(id).Protocol }
+
+// RegionProtocol returns the protocol version in the latest report of another region's nodes.
+func (t *Table) RegionProtocol(region string) protocol.Version {
+	last, _ := LastOf(t.others(), region)
+	return last.Protocol
 }
 
 // Stopped reports whether a member's latest report is the final one of its process.

@@ -112,7 +112,10 @@ func (t *Table) save(ctx context.Context) {
 	entries := t.others()
 	for i, e := range entries {
 		if e.Fresh(time.Now()) && !e.Leaving && e.Evidence == 0 {
-			entries[i] = Entry{ID: e.ID, Region: e.Region, Address: e.Address, StartedAt: e.StartedAt, Unreplicated: e.Unreplicated || e.Uncopied > 0}
+			entries[i] = Entry{
+				ID: e.ID, Region: e.Region, Address: e.Address, StartedAt: e.StartedAt, Protocol: e.Protocol,
+				Unreplicated: e.Unreplicated || e.Uncopied > 0,
+			}
 		}
 	}
 	entriesText, _ := json.Marshal(entries) // every field can be encoded

@@ -262,6 +262,7 @@ components:
         user_capacity: {type: integer}
         active_users: {type: integer}
         version: {type: string}
+        protocol: {type: integer, description: The version of the protocol between nodes. A static member list has only the node's own.}
     Regions:
       type: object
       required: [self, provider, regions]
