@@ -124,7 +124,7 @@ var endpoints = []struct {
 		"POST /internal/cluster/batches", "POST /internal/cluster/census", "POST /internal/cluster/departed",
 		"POST /internal/cluster/digests", "POST /internal/cluster/duplicates", "POST /internal/cluster/keys",
 		"POST /internal/cluster/finished", "POST /internal/cluster/tombstones",
-		"POST /internal/cluster/known-hosts", "POST /internal/cluster/leases",
+		"POST /internal/state", "POST /internal/cluster/known-hosts", "POST /internal/cluster/leases",
 		"POST /internal/cluster/object-owners", "POST /internal/cluster/pauses", "POST /internal/cluster/reach",
 		"POST /internal/cluster/rebalance", "POST /internal/cluster/replication", "POST /internal/cluster/traffic",
 		"POST /internal/reruns/{id}/redrive",

@@ -75,6 +75,7 @@ func (n *instance) buildSteps(p *parts, port string) []func(context.Context) err
 		// These two stop after the usage is saved, because they may wait for a server.
 		telemetry.addTracing, storage.addSharedIdempotency,
 		telemetry.build,
+		peers.openState,
 		limits.build,
 		pool.build,
 		models.build,

@@ -17,6 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -25,6 +26,7 @@ import (
 type peerParts struct {
 	census census.Table
 	fanout fanout.Peers
+	state  *fleetstate.Table
 	taker  *handoff.Taker
 	// finished tracks the copies that a stop gives to other members.
 	finished membership.FinishedJobs

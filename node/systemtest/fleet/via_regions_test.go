@@ -175,7 +175,7 @@ func TestViaSendsNoHopToANodeThatReportsNoLoad(t *testing.T) {
 		s.StartVia().WantFrom(t, "ams")
 		isCall := func(r nodetest.Request) bool {
 			return !slices.Contains([]string{
-				"/ready", "/internal/cluster/usage", "/internal/cluster/census", "/internal/cluster/known-hosts", "/internal/regions/status",
+				"/ready", "/internal/state", "/internal/cluster/usage", "/internal/cluster/census", "/internal/cluster/known-hosts", "/internal/regions/status",
 				"/internal/transcripts/directory",
 			}, r.Path)
 		}
