@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
@@ -43,7 +42,7 @@ func (p *telemetryParts) traceRoutes(table []mux.Route) {
 		return
 	}
 	for i, r := range table {
-		s := strings.Replace(r.Pattern, apiwire.HeadersPrefix, "", 1)
+		s := r.Pattern
 		if strings.HasPrefix(s, "POST /jobs") || strings.HasPrefix(s, "POST /internal/jobs/") || s == "POST /proxy" || s == routing.Prefix {
 			table[i].Handler = p.tracer.Handler(s, r.Handler)
 		}

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
@@ -67,9 +66,8 @@ func (c *call) send(hop tour.Hop, n nodeAddr, wait patience) (*Response, tour.Ou
 	rt, ctx, path := c.rt, c.r.Context(), c.r.URL.Path
 	if ctx.Err() != nil { // The client is gone. The region queues the job and delivers the result by webhook.
 		ctx, hop.Phase = context.WithoutCancel(ctx), tour.Commit
-		// Every other route already queues the job. Only a request that v0.12.0 has forwarded has a prefix.
-		if prefix, ok := strings.CutSuffix(path, "/proxy"); ok {
-			path = prefix + "/jobs"
+		if path == "/proxy" { // Every other route already queues the job.
+			path = "/jobs"
 		}
 	}
 	body, err := hopBody(c.job.Body, hopFields{

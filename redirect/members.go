@@ -25,7 +25,7 @@ const (
 
 var errUnsigned = errors.New("the response is not signed by a node of this region")
 
-// memberList is the content of membersHeader. It is zero for a response without a valid one, as from v0.12.0.
+// memberList is the content of membersHeader. It is zero for a response without a valid one.
 type memberList struct {
 	id   string
 	urls []string

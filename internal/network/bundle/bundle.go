@@ -32,8 +32,7 @@ func carries(method, path string) bool {
 		return aboutJob && !strings.Contains(id, "/") || path == "/results"
 	}
 	switch path {
-	case "/jobs", "/internal/jobs/batch", "/internal/jobs/delayed", "/internal/headers/jobs", "/internal/headers/jobs/ordered",
-		"/internal/cluster/keys":
+	case "/jobs", "/internal/jobs/batch", "/internal/cluster/keys":
 		return method == http.MethodPost
 	}
 	return false

@@ -192,8 +192,6 @@ func (h *handler) changeInRegion(r *http.Request, c change, region, cursor strin
 		switch err := json.Unmarshal(o.Bytes(), &rejection); {
 		case o.status == http.StatusOK:
 			return json.Unmarshal(o.Bytes(), new(changePage))
-		case o.status == http.StatusMethodNotAllowed: // v0.12.0 has no DELETE /jobs
-			return errOlderRelease
 		case err != nil:
 			return fmt.Errorf("it responded with status %d", o.status)
 		case o.status != http.StatusTooManyRequests && o.status != http.StatusServiceUnavailable:

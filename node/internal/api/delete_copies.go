@@ -91,10 +91,7 @@ func deleteAtPeer(
 ) (deletionResult, error) {
 	q.Scope = scope
 	got, err := exchange.Send(ctx, peers, id, deletePath, q)
-	switch {
-	case errors.Is(err, errors.ErrUnsupported):
-		err = errOlderRelease
-	case got.Failure != "":
+	if got.Failure != "" {
 		err = fmt.Errorf("%w: %s", errRejected, got.Failure)
 	}
 	return got.Result, err

@@ -107,13 +107,13 @@ func (h *handler) probeRoutes() []mux.Route {
 
 // peerRoutes returns the routes that only other nodes use.
 func (h *handler) peerRoutes() []mux.Route {
-	return append(h.v0120Routes(),
+	return []mux.Route{
 		h.declare("POST "+chunkPath, mux.Peer, h.batchChunk),
 		h.declare("POST "+waitPath, mux.Peer, h.waitForPeer),
 		h.declare("GET "+redrivenPath, mux.Peer, h.redriven),
 		h.declare("POST "+rerunsPath+"{id}/redrive", mux.Peer, h.compareRerun),
-		mux.Route{Pattern: "POST " + deletePath, Access: mux.Peer, Handler: http.HandlerFunc(h.deleteForPeer)},
-	)
+		{Pattern: "POST " + deletePath, Access: mux.Peer, Handler: http.HandlerFunc(h.deleteForPeer)},
+	}
 }
 
 // optionalRoutes returns the routes of the parts that Config may lack.

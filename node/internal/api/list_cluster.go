@@ -24,7 +24,7 @@ type skippedNode struct {
 // skippedOf describes missing nodes and regions. A region that does not respond counts as away, because it may be lost.
 func skippedOf(missing []fanout.Missing) (skipped []skippedNode) {
 	for _, m := range missing {
-		silentRegion := m.Region != "" && !errors.Is(m.Err, errOlderRelease) && !errors.Is(m.Err, errRejected)
+		silentRegion := m.Region != "" && !errors.Is(m.Err, errRejected)
 		skipped = append(skipped, skippedNode{NodeID: m.String(), Error: m.Err.Error(), Away: silentRegion || errors.Is(m.Err, fanout.ErrAway)})
 	}
 	return skipped
@@ -52,11 +52,6 @@ func (h *handler) selectInScope(ctx context.Context, f jobFilter) (selection, er
 		},
 	})
 	found := mergePages(result.All(), f.query.Limit)
-	if f.redrivable { // v0.12.0 lists the reruns that have worked
-		found.jobs = slices.DeleteFunc(found.jobs, func(j selected) bool {
-			return j.summary.RedriveOf != "" && hasWorked(j.summary.Status, j.summary.Method, j.summary.ResponseStatus)
-		})
-	}
 	found.skipped = append(found.skipped, skippedOf(result.Missing)...)
 	found.leftOut = regionNames(result.Retired)
 	return found, err

@@ -15,9 +15,9 @@ func orderKeyHeader(h http.Header) string {
 
 // checkOrderRoute rejects an order key at a route whose request may bypass the queue.
 func checkOrderRoute(r *http.Request, q *job.Request) error {
-	if q.Ordered() && publicPath(r) != "/jobs" {
+	if q.Ordered() && r.URL.Path != "/jobs" {
 		return fault.New(fault.Invalid,
-			"order_key is not available at %s, whose request may bypass the queue or leave the region; use POST /jobs", publicPath(r))
+			"order_key is not available at %s, whose request may bypass the queue or leave the region; use POST /jobs", r.URL.Path)
 	}
 	return nil
 }

@@ -12,16 +12,15 @@ import (
 )
 
 // redrivenPath is where a node asks a peer which jobs the peer has redriven or redelivered. That changes only one copy of
-// a finished job. There are several between an owner's return and that of its jobs, after a move between regions, and
-// while the owner runs v0.12.0.
+// a finished job. There are several between an owner's return and that of its jobs, and after a move between regions.
 const redrivenPath = "/internal/jobs/redriven"
 
 // redrivenJobs is the response at redrivenPath.
 type redrivenJobs struct {
 	JobIDs []string `json:"job_ids"`
-	// Webhooks lists the jobs whose webhook is pending or delivered, by that state. v0.12.0 omits it.
+	// Webhooks lists the jobs whose webhook is pending or delivered, by that state.
 	Webhooks map[job.WebhookState][]string `json:"webhooks,omitzero"`
-	// Reruns has the IDs of the reruns, and Claims counts the redrives in progress. v0.12.0 omits both.
+	// Reruns has the IDs of the reruns, and Claims counts the redrives in progress.
 	Reruns []string `json:"reruns,omitzero"`
 	Claims int      `json:"claims,omitzero"`
 }

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -45,19 +44,8 @@ func (d redriveRequest) serveOnce(h lookup, w http.ResponseWriter, r *http.Reque
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	_, fromPeer := cluster.HopOf(r)
-	s, err := h.Jobs.Get(r.Context(), id)
-	switch {
-	case err == nil && (d.again || s.State.RedrivenAs.IsZero()):
+	if s, err := h.Jobs.Get(r.Context(), id); err == nil && (d.again || s.State.RedrivenAs.IsZero()) {
 		return d.serveCopy(h, w, r, id)
-	case err != nil && !d.again && !fromPeer && (h.Cluster != nil || h.Regions != nil):
-		found, status := h.findJobOrFail(w, r, id) // because a node of v0.12.0 would run the job again
-		if status != 0 {
-			return status
-		}
-		if found.RedrivenAs != "" {
-			return d.repeat(h.handler, w, r, found.RedrivenAs)
-		}
 	}
 	return d.serve(h, w, r)
 }
@@ -79,8 +67,6 @@ func (d redriveRequest) serveCopy(h lookup, w http.ResponseWriter, r *http.Reque
 	case latest > s.State.RedrivenAs.String():
 		release()
 		return h.forwardJobLookup(w, d.forPeer(r), id, fault.New(fault.NotFound, "job not found"))
-	case len(found.JobIDs) > 0 && !d.again: // on a node of v0.12.0
-		return h.fail(w, r, alreadyRedriven(id))
 	}
 	return d.serve(h, w, r)
 }
@@ -112,8 +98,8 @@ func (d redriveRequest) repeat(h *handler, w http.ResponseWriter, r *http.Reques
 		case http.StatusOK:
 		case http.StatusConflict:
 			return conflict("with other headers")
-		case http.StatusNotFound: // from v0.12.0
-			return conflict("whose node cannot compare its headers")
+		case http.StatusNotFound:
+			return conflict("which has expired or was deleted")
 		default:
 			return o.relay(w)
 		}

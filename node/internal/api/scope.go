@@ -21,7 +21,6 @@ const (
 )
 
 var (
-	errOlderRelease = errors.New("it runs v0.12.0, which cannot delete jobs")
 	// errRejected is the error of a peer that responds, but does not serve a request. A node rejects a parameter that it
 	// does not know, so none applies only a part of a filter.
 	errRejected = errors.New("it has rejected the request")

@@ -21,7 +21,7 @@ import (
 
 const (
 	// waitPath is where a node waits for a peer's jobs. The peer sends a waitPage at once. Unless that has news, it sends
-	// a second one when a job changes. v0.12.0 lacks the path, so it claims no job.
+	// a second one when a job changes.
 	waitPath = "/internal/jobs/wait"
 	// pollParallelism is the number of jobs that one round looks up at a time.
 	pollParallelism = 16

@@ -22,7 +22,7 @@ const (
 	// rereadAfter is how long a job of this node counts as unfinished without a read. It bounds the delay after a
 	// change that JobWatch is not told of, and after a peer has gone silent.
 	rereadAfter = 15 * time.Second
-	// pollInterval is the same for a job that no node watches, such as one at a v0.12.0 node or at a dead one.
+	// pollInterval is the same for a job that no node watches, such as one at a dead node.
 	pollInterval = time.Second
 )
 

@@ -23,7 +23,7 @@ type webhookChange struct {
 	Webhook struct {
 		State job.WebhookState `json:"state"`
 	} `json:"webhook"`
-	// HeadersReplaced is for the client of v0.12.0, which fails without it.
+	// HeadersReplaced confirms that the redelivery has new headers.
 	HeadersReplaced bool `json:"headers_replaced,omitzero"`
 }
 

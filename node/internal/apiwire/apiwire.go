@@ -16,9 +16,6 @@ type Owner struct {
 	Local   bool   `json:"local"`   // the owner is the node that served this request
 }
 
-// HeadersPrefix precedes the path at which v0.12.0 forwards a job with webhook_headers, or a redrive with headers.
-const HeadersPrefix = "/internal/headers"
-
 // Registration is the body of POST /pools/{pool}/members.
 type Registration struct {
 	MemberID                 string  `json:"member_id"`

@@ -56,7 +56,7 @@ func TestBurstOfNewUsersSharesRequestsBetweenNodes(t *testing.T) {
 	for _, fields := range []string{"", `,"delay_ms":1`, `,"order_key":"a"`, `,"webhook_url":"http://receiver.test/","webhook_headers":{"A":"b"}`} {
 		fixture.RunCluster(t, "static", 3, func(t *testing.T, r *fixture.Cluster) {
 			time.Sleep(3 * time.Second) // the nodes exchange their summaries
-			sent := countPeerRequests(r, "POST /jobs", "POST /internal/jobs", "POST /internal/headers", "POST /internal/bundle",
+			sent := countPeerRequests(r, "POST /jobs", "POST /internal/jobs", "POST /internal/bundle",
 				"POST /internal/cluster/keys")
 			for _, want := range []int{http.StatusCreated, http.StatusOK} {
 				for _, c := range atOnce(r, func(i int) *fixture.ViaCall {

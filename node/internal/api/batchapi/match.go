@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 )
@@ -14,12 +13,8 @@ import (
 // reservedSegment precedes the paths that the node serves on every route, and that never reach the provider.
 const reservedSegment = "/_aquifer"
 
-const (
-	// forwardedEnd ends the path at which the creation of a batch is forwarded.
-	forwardedEnd = reservedSegment + "/batches"
-	// v0120Mark follows the route's name in such a path from v0.12.0.
-	v0120Mark = ".batches"
-)
+// forwardedEnd ends the path at which the creation of a batch is forwarded.
+const forwardedEnd = reservedSegment + "/batches"
 
 var (
 	// reservedPath and localPath split the path after a route's name into the prefix, the collection and the rest.
@@ -37,9 +32,6 @@ func (a *API) Match(routes routing.Table, r *http.Request) *Call {
 	u := *r.URL
 	u.RawPath = routing.EscapeRawPath(u.RawPath)
 	name, path, _ := strings.Cut(strings.TrimPrefix(u.EscapedPath(), routing.Prefix), "/")
-	if hop, _ := cluster.HopOf(r); hop.Forwarded && r.Method == http.MethodPost && strings.HasSuffix(u.Path, forwardedEnd) {
-		name = strings.TrimSuffix(name, v0120Mark)
-	}
 	route := routes[name]
 	if route == nil || httpcopy.IsWebSocket(r.Header) {
 		return nil

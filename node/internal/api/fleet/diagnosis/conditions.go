@@ -51,7 +51,7 @@ func (d *diagnosis) checkConditions() {
 			c.HostRoutes += " " + g.HostRoutes
 			c.At = max(c.At, g.At)
 			c.Scope = wider(c.Scope, g.Scope)
-			// A node of v0.12.0 reports a host and its namesake backends alike.
+			// A node counts once, however many of its conditions have the key.
 			if !slices.ContainsFunc(g.nodes, func(m Node) bool { return m.ID == n.ID }) {
 				g.nodes = append(g.nodes, n)
 			}

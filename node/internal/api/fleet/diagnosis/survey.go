@@ -31,7 +31,7 @@ type Checks struct {
 	Jobs     int    `json:"jobs"`
 	Drained  bool   `json:"drained"` // its region is
 	NotReady string `json:"not_ready"`
-	// Tokens says whether it requires tokens. A node of v0.12.0 reports nil.
+	// Tokens says whether it requires tokens. It is nil in a report that lacks the field.
 	Tokens *bool `json:"tokens,omitzero"`
 	// StoreFull means that its store has reached its size limit.
 	StoreFull  bool        `json:"store_full,omitzero"`

@@ -304,7 +304,7 @@ components:
     OldestCreatedAt:
       type: integer
       format: int64
-      description: When the oldest job that this page repeats was accepted. Absent on an empty page. A region of v0.12.0 does not report it.
+      description: When the oldest job that this page repeats was accepted. Absent on an empty page.
     LeftOut:
       type: array
       description: >-
