@@ -20,6 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/api/fleet"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/openapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/accesslog"
@@ -73,7 +74,7 @@ func (w *apiWiring) build(context.Context) error {
 	if local, ok := w.storage.local.(store.Deleter); ok {
 		c.Delete = jobDeleter{local, w.storage, w.jobs}.delete
 	}
-	c.KeptKeys, _ = w.storage.local.(api.KeptKeys)
+	c.KeptKeys, _ = w.storage.local.(fleetjobs.KeptKeys)
 	if w.storage.replicator != nil {
 		c.AbsentHolders = w.storage.replicator.AbsentHolders
 	}

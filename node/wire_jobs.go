@@ -9,7 +9,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/events"
-	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/admission"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/cancellation"
@@ -20,6 +19,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/undelivered"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/resultroom"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/agenda"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
@@ -77,7 +77,7 @@ type jobParts struct {
 	hookRunner *runner.Webhooks
 	canceller  *cancellation.Canceller
 	completion *worker.Ending
-	watch      api.JobWatch
+	watch      fleetjobs.JobWatch
 	clients    *relay.Clients
 	hub        *events.Hub
 

@@ -183,3 +183,11 @@ func (b *bufferedResponse) result(status int) batchResult {
 	}
 	return result
 }
+
+// withPath returns a copy of r with another path.
+func withPath(r *http.Request, path string) *http.Request {
+	r = r.Clone(r.Context())
+	r.URL.Path = path
+	r.URL.RawPath = ""
+	return r
+}

@@ -1,9 +1,16 @@
 package api
 
 import (
+	"errors"
+	"io"
 	"net/http"
+	"net/url"
 
+	"github.com/aquifer-fleet/aquifer/internal/caller"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -16,23 +23,50 @@ type alreadyFinished struct {
 }
 
 // cancel serves POST /jobs/{id}/cancel. It responds with the cancelled job.
-func (h lookup) cancel(w http.ResponseWriter, r *http.Request) int {
-	if h.Cancel == nil {
-		return h.fail(w, r, fault.New(fault.Invalid, "this node cannot cancel jobs"))
+func (h *handler) cancel(w http.ResponseWriter, r *http.Request, id job.ID) int {
+	found, err := h.jobs.CancelJob(r.Context(), originOf(r), id)
+	if _, fromPeer := errors.AsType[*fleetjobs.PeerError](err); !fromPeer && fault.Is(err, fault.Conflict) {
+		state := found.Snapshot.State
+		body := alreadyFinished{apiwire.AsFault(err).Detail, id.String(), state.Phase(), state.Reason}
+		return writeJSON(w, http.StatusConflict, body)
 	}
-	id, err := idOf(r)
+	return h.writeFound(w, r, found, err)
+}
+
+// cancelByFilter serves POST /jobs/cancel, which cancels one page of the unfinished jobs that match a filter.
+func (h *handler) cancelByFilter(w http.ResponseWriter, r *http.Request) int {
+	filter, err := guardedFilterOf(r, fleetjobs.CancelFilter)
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	s, err := h.Cancel(r.Context(), id)
-	if err == nil && h.ConfirmCancelled != nil {
-		err = h.ConfirmCancelled(r.Context(), s.Job)
+	page, err := h.jobs.Cancel(r.Context(), originOf(r), filter)
+	return h.writeChange(w, r, page, err)
+}
+
+// writeChange responds with a page of a change by filter, or with err.
+func (h *handler) writeChange(w http.ResponseWriter, r *http.Request, page fleetjobs.ChangePage, err error) int {
+	if err != nil {
+		return h.fail(w, r, err)
 	}
-	switch {
-	case fault.Is(err, fault.Conflict):
-		return writeJSON(w, http.StatusConflict, alreadyFinished{asFault(err).Detail, id.String(), s.State.Phase(), s.State.Reason})
-	case err != nil:
-		return h.forwardJobLookup(w, r, id, err)
+	return writeJSON(w, http.StatusOK, page)
+}
+
+// guardedFilterOf reads the filter of a cancellation or a deletion from the query string, and confines it to the user
+// of a user token.
+func guardedFilterOf(r *http.Request, parse func(url.Values, string) (fleetjobs.Filter, error)) (fleetjobs.Filter, error) {
+	if n, _ := io.ReadFull(r.Body, make([]byte, 1)); n > 0 {
+		return fleetjobs.Filter{}, fault.New(fault.Invalid,
+			"the filter must be in the query string, such as ?user_id=alice, and the body must be empty")
 	}
-	return h.writeDetail(w, r, s, nil)
+	params, err := apiwire.ParseParams(r.URL.RawQuery, fleetjobs.FilterParams("all")...)
+	if err != nil {
+		return fleetjobs.Filter{}, err
+	}
+	// The token check does not set user_id, because the token's user would then pass for a filter that the client has
+	// chosen.
+	user, named := caller.User(r.Context()), params.Get("user_id")
+	if user != "" && named != "" && named != user {
+		return fleetjobs.Filter{}, &statusError{http.StatusForbidden, auth.OtherUser("user_id", user, named)}
+	}
+	return parse(params, user)
 }

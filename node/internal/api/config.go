@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"io"
 	"log/slog"
 	"net/http"
 	"time"
@@ -14,37 +13,24 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/api/batchapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/proxy"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
-	"github.com/aquifer-fleet/aquifer/node/internal/worker/progress"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/l8"
-	"github.com/aquifer-fleet/aquifer/node/store"
-	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
 // Intake accepts new jobs and redrives.
 type Intake interface {
 	Submit(ctx context.Context, s intake.Submission) (intake.Receipt, error)
-	Redrive(ctx context.Context, id job.ID) (intake.Receipt, error)
-	// RedriveEdited is Redrive with a request that edit has changed. With again, it returns no duplicate.
-	RedriveEdited(ctx context.Context, id job.ID, again bool, edit func(*job.Request) error) (intake.Receipt, error)
+	fleetjobs.Intake
 }
 
 // Proxy makes direct attempts for clients that wait for the response. *proxy.Proxy implements it.
 type Proxy interface {
 	Try(ctx context.Context, s intake.Submission) (proxy.Result, error)
-}
-
-// Jobs reads the jobs stored on this node.
-type Jobs interface {
-	Get(ctx context.Context, id job.ID) (job.Snapshot, error)
-	List(ctx context.Context, q store.Query) (store.Page, error)
 }
 
 // Memory is the memory budget for request bodies. Its errors are faults.
@@ -62,24 +48,12 @@ type Hub interface {
 
 // Cluster forwards requests to the node that must serve them.
 type Cluster interface {
-	getter
-	// PostAndRead sends a JSON request to a member, and returns the result of read for the response.
-	PostAndRead(ctx context.Context, id, path string, body []byte, read func(status int, body io.Reader) error) error
-	// Ready returns a fault until the node knows the members.
-	Ready() error
-	// PeerIDs returns the IDs of the other members.
-	PeerIDs() []string
-	// Away returns the members, other than the present ones, that may have unfinished work, or with results any job.
-	Away(ctx context.Context, present []string, results bool) []string
-	// AllRespond reports whether no member is known to be unreachable or silent.
-	AllRespond() bool
+	fleetjobs.Cluster
 	// PassesOn reports whether this node leaves a job to another member even if it is the owner.
 	PassesOn(ctx context.Context, q *job.Request) bool
 	// ToOwner forwards a valid submission to the node that owns its tenant and relays the response. It returns the
 	// response's status, or 0 if this node must serve the request.
 	ToOwner(w http.ResponseWriter, r *http.Request, q *job.Request, body []byte) int
-	// ToHolder forwards a request about a job that is not on this node. It returns 0 if no node has the job.
-	ToHolder(w http.ResponseWriter, r *http.Request, id job.ID) int
 	// ToKeyHolder forwards a request about an idempotency key. It returns 0 if no other node knows the key.
 	ToKeyHolder(w http.ResponseWriter, r *http.Request, key job.Key) int
 	// ToAnswerHolder is ToHolder for an answer.
@@ -100,48 +74,22 @@ type Config struct {
 	// Self serves all of the node's routes without the token check.
 	Self http.Handler
 
+	fleetjobs.Deps
+
 	Intake Intake
 	Proxy  Proxy
-	Jobs   Jobs
 	Hub    Hub
-	Watch  *JobWatch
-	// Cancel cancels a job of this node and returns the job. For a job that has finished in another way, Cancel returns the job
-	// and a Conflict fault. If Cancel is nil, cancellations are rejected.
-	Cancel func(ctx context.Context, id job.ID) (job.Snapshot, error)
-	// Delete deletes finished jobs of this node, given with their idempotency keys. It skips a job that has work left.
-	// If Delete is nil, deletions are rejected.
-	Delete func(ctx context.Context, jobs map[job.ID]job.Key) error
-	// KeptKeys is nil if the store keeps no idempotency key without its job.
-	KeptKeys KeptKeys
-	// Webhooks drops and redelivers the webhooks of this node.
-	Webhooks webhookControl
-	// Delivery gives the retries of a job that sets none. It may be nil.
-	Delivery delivery.Source
 	// Results looks up results by idempotency key.
 	Results Results
-	// ResultBodies has the large results of Jobs, and may be nil. GET /results returns up to KeyedResultBytes of one.
-	ResultBodies     *resultbody.Source
+	// KeyedResultBytes is how much of a large result GET /results returns.
 	KeyedResultBytes int64
 	// Advertise records a submission by a user and returns the submission rate, in jobs per second, to advertise to that
 	// user. If nil, no rate is advertised.
 	Advertise func(userID string) string
 	// Cluster forwards requests to other nodes. If nil, this node serves every request.
 	Cluster Cluster
-	// Peers reaches the other members and regions for a request with a scope. If nil, every scope covers only this node.
-	Peers *fanout.Peers
-	// MovesJobs reports whether a job may have just gone to another member. It may be nil.
-	MovesJobs func() bool
-	// CheckAbsent returns a fault if a job that no node has found may have a copy. Unrestored returns this node's ID while it may have
-	// jobs to restore. Both are nil without replication.
-	CheckAbsent func(ctx context.Context, id job.ID) error
-	Unrestored  func() string
-	// AbsentHolders returns the former members whose jobs have only their copies. It is nil without replication.
-	AbsentHolders func() []string
-	// ConfirmCancelled returns a fault until a job's copy has its cancellation. It is nil without replication.
-	ConfirmCancelled func(ctx context.Context, j *job.Job) error
-	// Orphan returns a job from its copy while no running node has the job. TakeOver moves the jobs of a dead node to the other
-	// nodes, and returns their number or a fault. Both are nil without replication.
-	Orphan   func(ctx context.Context, id job.ID) (job.Snapshot, bool)
+	// TakeOver moves the jobs of a dead node to the other nodes, and returns their number or a fault. It is nil
+	// without replication.
 	TakeOver func(ctx context.Context, node string) (int, error)
 	// Clients serves GET /jobs/{id}/response; nil for no such route.
 	Clients *relay.Clients
@@ -160,10 +108,6 @@ type Config struct {
 	ViaRequests *routes.Requests
 	// Batches serves the Files and Batches API under named routes, and GET /batches; nil for neither.
 	Batches *batchapi.API
-	// Regions redirects /proxy requests to other regions; nil: there are none.
-	Regions *redirect.Router
-	// Region is the node's own region. It is required with Regions.
-	Region string
 	// Failover moves jobs between regions; nil without regions or a peer secret.
 	Failover failover
 	// Internal reports whether a request may use the fields reserved for traffic between nodes. If nil, every request may.
@@ -176,10 +120,6 @@ type Config struct {
 	Pauses *pauses.Service
 	// Broadcast repeats a change of a pool's membership at the other nodes of the cluster. It is nil outside a cluster.
 	Broadcast func(r *http.Request, body []byte)
-	// Standing returns the queue position of e, or false if e is not waiting in a queue.
-	Standing func(ctx context.Context, e job.Entry) (apiwire.Standing, bool, error)
-	// Live returns the state in memory of an unfinished job. If it is nil, jobs are shown without their progress.
-	Live func(j *job.Job) progress.Live
 
 	// Draining reports whether the node is shutting down.
 	Draining func() bool

@@ -8,28 +8,31 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // handler serves the node's HTTP API. Its fields are immutable or safe for concurrent use.
 type handler struct {
 	Config
-	metrics  *metrics
-	failures *ratelog.Alarm
-	bodies   sync.Pool // of *[]byte, see request_body.go
-	decoding contentcoding.Limiter
-	// redriving is a one-slot semaphore for redrives by filter, so that two of them do not rerun the same job.
-	redriving     chan struct{}
-	redrivePlan   redrivePlan // guarded by redriving
-	redriveClaims sync.Map    // has the IDs of the jobs that claimRedrive has claimed
-	pipelines     bulk.Pipelines
+	metrics   *metrics
+	failures  *ratelog.Alarm
+	bodies    sync.Pool // of *[]byte, see request_body.go
+	decoding  contentcoding.Limiter
+	jobs      *fleetjobs.Service
+	pipelines bulk.Pipelines
 }
 
 // endpoint serves a request and returns the status of its response.
 type endpoint func(w http.ResponseWriter, r *http.Request) int
+
+// jobEndpoint is an endpoint about one job.
+type jobEndpoint func(w http.ResponseWriter, r *http.Request, id job.ID) int
 
 // New returns the handler of the node's HTTP API. The handler may serve requests before the node is ready.
 func New(c Config) http.Handler { return mux.New(Routes(c)) }
@@ -40,7 +43,7 @@ func Routes(c Config) []mux.Route {
 		c.StreamLife = time.Hour
 	}
 	h := &handler{Config: c, metrics: newMetrics(c.Registerer), failures: ratelog.NewAlarm(c.Logger, "request failed")}
-	h.redriving = make(chan struct{}, 1)
+	h.jobs = h.newJobService()
 	redrive := h.forUsers("POST /jobs/redrive", mux.UserParam, h.redriveByFilter)
 	redrive.AdminIf = mux.ListsAllUsers
 	cancel := h.forUsers("POST /jobs/cancel", mux.UserInHandler, h.cancelByFilter)
@@ -58,7 +61,7 @@ func Routes(c Config) []mux.Route {
 	submit.Submits = true
 	batch := h.forUsers("POST /jobs/batch", mux.UserInHandler, h.batch)
 	batch.Submits = true
-	stream := h.aboutJob("GET /jobs/{id}/stream", lookup.stream)
+	stream := h.aboutJob("GET /jobs/{id}/stream", h.stream)
 	stream.Waits = true
 	stream.Handler = observeAsAdmin(stream.Handler)
 	wait := h.forUsers("POST /jobs/wait", mux.UserInHandler, h.wait)
@@ -68,14 +71,14 @@ func Routes(c Config) []mux.Route {
 		redrive, cancel, redeliver, remove,
 		proxy,
 		list, h.timelineRoute(),
-		h.aboutJob("GET /jobs/{id}", lookup.getJob),
+		h.aboutJob("GET /jobs/{id}", h.getJob),
 		stream,
-		h.forUsers("DELETE /jobs/{id}", mux.UserInHandler, h.deleteJob),
-		h.aboutJob("POST /jobs/{id}/cancel", lookup.cancel),
-		h.forUsers("POST /jobs/{id}/redrive", mux.UserInHandler, h.onlyOwnJob(h.redrive)),
-		h.forUsers("POST /jobs/{id}/webhook/redrive", mux.UserInHandler, h.onlyOwnJob(h.redeliver)),
-		h.aboutJob("POST /jobs/{id}/webhook/cancel", lookup.dropWebhook),
-		h.forUsers("GET /results", mux.UserParam, h.withSecondLookup(lookup.result)),
+		h.forUsers("DELETE /jobs/{id}", mux.UserInHandler, h.withID(h.deleteJob)),
+		h.aboutJob("POST /jobs/{id}/cancel", h.cancel),
+		h.aboutJob("POST /jobs/{id}/redrive", h.redrive),
+		h.aboutJob("POST /jobs/{id}/webhook/redrive", h.redeliver),
+		h.aboutJob("POST /jobs/{id}/webhook/cancel", h.dropWebhook),
+		h.forUsers("GET /results", mux.UserParam, h.result),
 		h.declare("GET /targets", mux.API, h.targets),
 		h.declare("GET /targets/{host}", mux.API, h.target),
 		h.declare("POST /targets/{host}/pause", mux.Admin, h.pause),
@@ -96,6 +99,17 @@ func Routes(c Config) []mux.Route {
 	return slices.Concat(all, h.probeRoutes(), h.peerRoutes(), h.optionalRoutes(), h.batchRoutes(), h.l8Routes())
 }
 
+func (h *handler) newJobService() *fleetjobs.Service {
+	c := fleetjobs.Config{
+		Deps: h.Deps, Cluster: h.Cluster, Moves: h.Failover, Intake: h.Intake, Hub: h.Hub,
+		Memory: h.Memory, Decoding: &h.decoding, Failures: h.failures,
+	}
+	if h.Via != nil {
+		c.DeleteAnswers = func(deleted map[job.ID]bool) { h.Via.Answers().Delete(deleted) }
+	}
+	return fleetjobs.New(c)
+}
+
 // probeRoutes returns the routes whose status anyone gets.
 func (h *handler) probeRoutes() []mux.Route {
 	ready := h.declare("GET /ready", mux.Anyone, h.ready)
@@ -109,10 +123,10 @@ func (h *handler) probeRoutes() []mux.Route {
 func (h *handler) peerRoutes() []mux.Route {
 	return []mux.Route{
 		h.declare("POST "+chunkPath, mux.Peer, h.batchChunk),
-		h.declare("POST "+waitPath, mux.Peer, h.waitForPeer),
-		h.declare("GET "+redrivenPath, mux.Peer, h.redriven),
-		h.declare("POST "+rerunsPath+"{id}/redrive", mux.Peer, h.compareRerun),
-		{Pattern: "POST " + deletePath, Access: mux.Peer, Handler: http.HandlerFunc(h.deleteForPeer)},
+		h.declare("POST "+fleetjobs.WaitPath, mux.Peer, h.waitForPeer),
+		h.declare("GET "+fleetjobs.RedrivenPath, mux.Peer, h.redriven),
+		h.declare("POST "+fleetjobs.RerunsPath+"{id}/redrive", mux.Peer, h.withID(h.compareRerun)),
+		{Pattern: "POST " + fleetjobs.DeletePath, Access: mux.Peer, Handler: http.HandlerFunc(h.deleteForPeer)},
 	}
 }
 
@@ -136,7 +150,7 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 		all = append(all, h.slotRoute())
 	}
 	if h.Clients != nil {
-		response := h.aboutJob("GET /jobs/{id}/response", lookup.response)
+		response := h.aboutJob("GET /jobs/{id}/response", h.response)
 		response.BackendAuth, response.MarkAdmin, response.Browser = true, true, mux.Relay
 		result := h.forUsers("GET /results/call", mux.UserHeader, h.callResult)
 		result.BackendAuth, result.MarkAdmin = true, true
@@ -173,6 +187,17 @@ func (h *handler) forUsers(pattern string, scope mux.UserScope, serve endpoint) 
 }
 
 // aboutJob returns an API route about the job whose ID is in the path. A user token reaches only the jobs of its user.
-func (h *handler) aboutJob(pattern string, seek func(lookup, http.ResponseWriter, *http.Request) int) mux.Route {
-	return h.forUsers(pattern, mux.UserInHandler, h.onlyOwnJob(h.withSecondLookup(seek)))
+func (h *handler) aboutJob(pattern string, serve jobEndpoint) mux.Route {
+	return h.forUsers(pattern, mux.UserInHandler, h.withID(h.onlyOwnJob(serve)))
+}
+
+// withID returns the endpoint that passes the job ID in a request's path to serve. A malformed ID is NotFound.
+func (h *handler) withID(serve jobEndpoint) endpoint {
+	return func(w http.ResponseWriter, r *http.Request) int {
+		id, err := job.ParseID(r.PathValue("id"))
+		if err != nil {
+			return h.fail(w, r, fault.New(fault.NotFound, "job not found"))
+		}
+		return serve(w, r, id)
+	}
 }

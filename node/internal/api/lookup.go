@@ -1,137 +1,90 @@
 package api
 
 import (
-	"cmp"
-	"encoding/json/v2"
+	"maps"
 	"net/http"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// notFoundYet is the status that an endpoint returns, without writing a response, when its first lookup finds nothing.
-const notFoundYet = 0
-
-// lookup is one of the two passes in which an endpoint searches for a job or result that may be on another node.
-type lookup struct {
-	*handler
-	last bool
+// originOf describes the sender of a request.
+func originOf(r *http.Request) fleetjobs.Origin {
+	_, fromPeer := cluster.HopOf(r)
+	return fleetjobs.Origin{Peer: fromPeer, Header: cluster.Carried(r.Header), Confinement: auth.Confinement(r)}
 }
 
-// withSecondLookup runs an endpoint again if its first lookup finds nothing. Nodes are queried in sequence, starting with
-// this one. A job that is handed off meanwhile, from a node not yet queried to one already queried, would wrongly get a 404.
-// The second lookup finds the job on its new node.
-func (h *handler) withSecondLookup(seek func(lookup, http.ResponseWriter, *http.Request) int) endpoint {
-	return func(w http.ResponseWriter, r *http.Request) int {
-		if status := seek(lookup{handler: h}, w, r); status != notFoundYet {
-			return status
-		}
-		return seek(lookup{handler: h, last: true}, w, r)
+// clientRelay is the fleetjobs.Relay of a client's GET. It passes a response on as it arrives.
+type clientRelay struct {
+	h  *handler
+	w  http.ResponseWriter
+	r  *http.Request
+	id job.ID
+}
+
+// ToMembers implements fleetjobs.Relay.
+func (c clientRelay) ToMembers() *fleetjobs.Reply {
+	return sentReply(c.h.Cluster.ToHolder(c.w, c.r, c.id))
+}
+
+// HoldMembers implements fleetjobs.Relay.
+func (c clientRelay) HoldMembers() *fleetjobs.Reply {
+	got := &heldResponse{header: make(http.Header), client: c.w}
+	status := c.h.Cluster.ToHolder(got, c.r, c.id)
+	if status == 0 || got.out != nil {
+		return sentReply(status)
 	}
+	return &fleetjobs.Reply{Status: status, Header: got.header, Body: got.Bytes()}
 }
 
-// foundJob is the response to GET /jobs/{id}, with the start of the result.
-type foundJob struct {
-	status   int
-	response *bufferedResponse
-
-	UserID     string     `json:"user_id"`
-	RedrivenAs string     `json:"redriven_as"`
-	Status     job.Status `json:"status"`
-	Error      string     `json:"error"`
-	Result     struct {
-		BodyTruncated    bool `json:"body_truncated"`
-		DecodedTruncated bool `json:"decoded_truncated"`
-	} `json:"result"`
-}
-
-// findJob looks for a job of any user wherever GET /jobs/{id} does.
-func (h *handler) findJob(r *http.Request, id job.ID) foundJob {
-	get := withPath(r, "/jobs/"+id.String())
-	get.Method = http.MethodGet
-	get.URL.RawQuery = onlyStart
-	get.Header = make(http.Header)
-	get.SetPathValue("id", id.String())
-	found := foundJob{response: &bufferedResponse{header: make(http.Header)}}
-	found.status = h.withSecondLookup(lookup.getJob)(found.response, get)
-	if json.Unmarshal(found.response.Bytes(), &found) != nil && found.status != http.StatusNotFound {
-		found.status = http.StatusBadGateway // a relayed response was cut off, or came from a gateway
-		found.Error = "the response of a node that may hold the job is unreadable"
+// ToRegions implements fleetjobs.Relay.
+func (c clientRelay) ToRegions() (*fleetjobs.Reply, error) {
+	remote, err := c.h.Regions.Lookup(c.r)
+	if remote == nil {
+		return nil, err
 	}
-	return found
+	return sentReply(remote.Relay(c.w)), nil
 }
 
-// forwardJobLookup handles a failed local lookup of a job. If the job was not found, it forwards the request to the node
-// that has the job. Otherwise it responds with err.
-func (h lookup) forwardJobLookup(w http.ResponseWriter, r *http.Request, id job.ID, err error) int {
-	if h.Cluster != nil && asFault(err).Kind == fault.NotFound {
-		if status := h.Cluster.ToHolder(w, r, id); status != 0 {
-			return status
-		}
+// sentReply returns the Reply for the status of a relayed response, or nil for 0.
+func sentReply(status int) *fleetjobs.Reply {
+	if status == 0 {
+		return nil
 	}
-	return h.notAtMembers(w, r, id, err)
+	return &fleetjobs.Reply{Status: status, Sent: true}
 }
 
-// notAtMembers handles the lookup of a job that no member has returned.
-func (h lookup) notAtMembers(w http.ResponseWriter, r *http.Request, id job.ID, err error) int {
-	if asFault(err).Kind == fault.NotFound && (h.Cluster == nil || h.last || h.mayMissMovingJob()) {
-		if _, ok := h.orphan(r, id); ok {
-			detail := "job " + id.String() + " has only its copy in Valkey until a node adopts it"
-			err = &fault.Error{Kind: fault.Unavailable, Detail: detail, RetryAfter: time.Second}
-		}
+// writeReply responds with another node's response, unless the client has got it already.
+func writeReply(w http.ResponseWriter, reply *fleetjobs.Reply) int {
+	if !reply.Sent {
+		maps.Copy(w.Header(), reply.Header)
+		w.WriteHeader(reply.Status)
+		_ = httpcopy.NewWriter(w, writeTimeout).Send(reply.Body) // a disconnected client cannot be sent an error
 	}
-	return h.lookupFailed(w, r, err)
+	return reply.Status
 }
 
-// forwardResultLookup forwards the request to the node that has the result. It also does so when the shared idempotency
-// store is unavailable, because another node may have the result locally.
-func (h lookup) forwardResultLookup(w http.ResponseWriter, r *http.Request, key job.Key, err error) int {
-	if kind := asFault(err).Kind; h.Cluster != nil && (kind == fault.NotFound || kind == fault.Unavailable) {
-		if status := h.Cluster.ToKeyHolder(w, r, key); status != 0 {
-			return status
-		}
+// respond responds with err, with another node's reply, or else with own.
+func (h *handler) respond(w http.ResponseWriter, r *http.Request, reply *fleetjobs.Reply, err error, own func() int) int {
+	switch {
+	case err != nil:
+		return h.fail(w, r, err)
+	case reply != nil:
+		return writeReply(w, reply)
 	}
-	return h.lookupFailed(w, r, err)
+	return own()
 }
 
-// lookupFailed handles a lookup that ended in err. For NotFound it first asks for the second lookup in a cluster, and then
-// tries the other regions.
-func (h lookup) lookupFailed(w http.ResponseWriter, r *http.Request, err error) int {
-	if asFault(err).Kind == fault.NotFound {
-		moving := h.mayMissMovingJob()
-		if h.Cluster != nil && !h.last && !moving {
-			return notFoundYet
-		}
-		if status := h.inOtherRegion(w, r); status != 0 {
-			return status
-		}
-		if moving && !h.last {
-			return notFoundYet
-		}
-		moved, absent := h.movedResult(w, r)
-		if moved {
-			return http.StatusOK
-		}
-		if absent = append(h.absentWithResults(r), absent...); len(absent) > 0 {
-			return writeJSON(w, http.StatusNotFound, resultNotFound{asFault(err).Detail, absent})
-		}
-		err = cmp.Or(h.checkAbsent(r), err)
-	}
-	return h.fail(w, r, err)
-}
-
-// resultNotFound is the body of a 404 for a result that a node which is away may have.
-type resultNotFound struct {
-	Error       string   `json:"error"`
-	AbsentNodes []string `json:"absent_nodes"`
-}
-
-// absentWithResults returns the members that a lookup by idempotency key has not covered.
-func (h *handler) absentWithResults(r *http.Request) []string {
-	if h.Cluster != nil && r.PathValue("id") == "" && !cluster.Forwarded(r.Context()) {
-		return h.Cluster.Away(r.Context(), h.Cluster.PeerIDs(), true)
-	}
-	return nil
+// atHolder serves a GET at the node that has a job. here serves it at this node. It returns the status of its
+// response, or an error if it has written none.
+func (h *handler) atHolder(w http.ResponseWriter, r *http.Request, id job.ID, here func() (int, error)) int {
+	var status int
+	reply, err := h.jobs.Find(r.Context(), id, clientRelay{h, w, r, id}, func() (err error) {
+		status, err = here()
+		return err
+	})
+	return h.respond(w, r, reply, err, func() int { return status })
 }

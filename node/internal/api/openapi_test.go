@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/api/openapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/drain"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/l8"
 )
@@ -54,20 +55,20 @@ func openAPISchemas(t *testing.T) schemaSet {
 	return doc.Components.Schemas
 }
 
-// The three forms of a changePage.
+// The three forms of a fleetjobs.ChangePage.
 type (
 	cancelPage struct {
 		Cancelled      []string `json:"cancelled"`
 		WebhooksQueued int      `json:"webhooks_queued,omitzero"`
-		pageEnd
+		fleetjobs.PageEnd
 	}
 	redrivePage struct {
-		Redriven []receipt `json:"redriven"`
-		pageEnd
+		Redriven []fleetjobs.Receipt `json:"redriven"`
+		fleetjobs.PageEnd
 	}
 	redeliveryPage struct {
 		Queued []string `json:"queued"`
-		pageEnd
+		fleetjobs.PageEnd
 	}
 )
 
@@ -76,9 +77,9 @@ func TestOpenAPIDescribesEveryField(t *testing.T) {
 	schemas := openAPISchemas(t)
 	for name, bodies := range map[string][]any{
 		"Error": {errorBody{}, alreadyFinished{}, notDirectBody{}, regionUnknown{}}, "SDKError": {sdkerror.Body{}},
-		"Receipt": {receipt{}}, "BatchResult": {batchResult{}}, "RedrivePage": {redrivePage{}}, "Redelivery": {webhookChange{}},
+		"Receipt": {fleetjobs.Receipt{}}, "BatchResult": {batchResult{}}, "RedrivePage": {redrivePage{}}, "Redelivery": {webhookChange{}},
 		"RedeliveryPage": {redeliveryPage{}},
-		"Job":            {detail{}}, "JobPage": {page{}}, "CancelPage": {cancelPage{}}, "TargetList": {targetList{}, targetReport{}}, "Limits": {limits{}},
+		"Job":            {fleetjobs.Detail{}}, "JobPage": {fleetjobs.Page{}}, "CancelPage": {cancelPage{}}, "TargetList": {targetList{}, targetReport{}}, "Limits": {limits{}},
 		"PoolList": {apiwire.PoolList{}}, "Registration": {apiwire.Registration{}}, "MembershipChange": {membershipChange{}},
 		"Health": {Health{}}, "Cluster": {cluster.Status{}}, "DrainHealth": {drain.View{}},
 		"Readiness": {readiness{}}, "Stats": {statsReport{}}, "StatsHistory": {statsSamples{}},

@@ -147,7 +147,7 @@ func (h *handler) resolvePause(r *http.Request) (host string, backends pauses.Se
 		return routeHost, h.Pauses.SelectRoute(routeHost), nil
 	}
 	backends = h.Pauses.Select("", name)
-	_, isURL := httpURL(name)
+	_, isURL := apiwire.HTTPURL(name)
 	alsoHost := !isURL && (knownHost || backends.ByAddress && err == nil) // jobs may go to it without a route
 	if backends.Empty() || alsoHost {
 		return host, h.Pauses.WithPausedRoute(backends, host), err

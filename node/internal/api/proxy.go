@@ -11,7 +11,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/network/socket"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/proxy"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -123,10 +125,10 @@ func (h *handler) proxyDuplicate(w http.ResponseWriter, r *http.Request, got int
 	live := h.Hub.Subscribe(got.ID) // subscribe before reading the job, so that no event is missed
 	defer live.Close()
 	s, err := h.Jobs.Get(r.Context(), got.ID)
-	body := receiptOf(got)
+	body := fleetjobs.ReceiptOf(got)
 	setWarnings(w.Header(), slices.Concat(body.Warnings, warnings(w.Header())))
 	switch {
-	case err != nil && asFault(err).Kind == fault.NotFound: // the job is on another node, or gone
+	case err != nil && apiwire.AsFault(err).Kind == fault.NotFound: // the job is on another node, or gone
 		// Without the job, the node cannot compare the credentials.
 		body.PayloadMismatch = body.PayloadMismatch || changed != nil && changed.Scope != job.ScopeShared
 		return writeJSON(w, http.StatusOK, body)
@@ -136,10 +138,11 @@ func (h *handler) proxyDuplicate(w http.ResponseWriter, r *http.Request, got int
 		return h.fail(w, r, routing.ErrOtherCaller)
 	case s.State.Phase().Ended():
 		body.Status = s.State.Phase()
-		return h.writeWithResult(w, r, s, func(result *resultView) any {
+		doc, err := h.jobs.WithResult(r.Context(), s, wantsOnlyStart(r), func(result *fleetjobs.ResultView) any {
 			body.Result = result
 			return body
 		})
+		return h.writeDocument(w, r, doc, err)
 	}
 	js := jobStream{handler: h, live: live, source: events.Follow(live, s, ""), tracker: newQueueTracker(s)}
 	return js.serve(w, r)
@@ -148,7 +151,7 @@ func (h *handler) proxyDuplicate(w http.ResponseWriter, r *http.Request, got int
 // proxyFallback streams the events of a /proxy job whose response was not relayed.
 func (h *handler) proxyFallback(w http.ResponseWriter, r *http.Request, got proxy.Result) int {
 	s, err := h.Jobs.Get(r.Context(), got.ID)
-	if err != nil && (h.Cluster != nil || h.Failover != nil) && asFault(err).Kind == fault.NotFound {
+	if err != nil && (h.Cluster != nil || h.Failover != nil) && apiwire.AsFault(err).Kind == fault.NotFound {
 		h.followMoved(r.Context(), newSSE(w, r), got.ID, "", false)
 		return http.StatusOK
 	}

@@ -1,64 +1,102 @@
 package api
 
 import (
+	"bytes"
 	"net/http"
+	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// onlyOnce is a query parameter of the redrives that a filter causes. The job's node decides whether the job is still
-// due, because another node may be serving the same filter.
-const onlyOnce = "once"
-
-// idOf returns the job ID in the request's path. A malformed ID is NotFound.
-func idOf(r *http.Request) (job.ID, error) {
-	id, err := job.ParseID(r.PathValue("id"))
-	if err != nil {
-		return id, fault.New(fault.NotFound, "job not found")
-	}
-	return id, nil
-}
-
 // redrive serves POST /jobs/{id}/redrive, which runs a finished job again as a new job.
-func (h *handler) redrive(w http.ResponseWriter, r *http.Request) int {
-	d, err := h.readRedrive(w, r)
+func (h *handler) redrive(w http.ResponseWriter, r *http.Request, id job.ID) int {
+	o, err := h.readRedrive(w, r, fleetjobs.ParseRedrive)
 	if err == nil {
-		d.again, err = flagParam(r.URL.Query(), "again")
+		o.Again, err = apiwire.FlagParam(r.URL.Query(), "again")
 	}
-	switch {
-	case err != nil:
-		return h.fail(w, r, err)
-	case r.URL.Query().Has(onlyOnce): // a filter checks the copies of a whole page
-		return h.withSecondLookup(d.serve)(w, r)
-	}
-	return h.withSecondLookup(d.serveOnce)(w, r)
-}
-
-// serve redrives the job in the request's path, on this node or on the one that has the job.
-func (d redriveRequest) serve(h lookup, w http.ResponseWriter, r *http.Request) int {
-	id, err := idOf(r)
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	unlock := h.Webhooks.Lock(r.Context(), id)
-	if s, _ := h.Jobs.Get(r.Context(), id); !d.again && !s.State.RedrivenAs.IsZero() { // zero after an error
-		unlock()
-		if r.URL.Query().Has(onlyOnce) {
-			return h.fail(w, r, alreadyRedriven(id))
+	o.Once = r.URL.Query().Has("once")
+	got, err := h.jobs.RedriveJob(r.Context(), originOf(r), id, o)
+	return h.respond(w, r, got.Reply, err, func() int { return h.accepted(w, r, got.Receipt) })
+}
+
+// redriveByFilter serves POST /jobs/redrive, which redrives one page of the jobs that match a filter.
+func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
+	params, err := apiwire.ParseParams(r.URL.RawQuery, fleetjobs.FilterParams("again")...)
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	filter, err := fleetjobs.RedriveFilter(params)
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	o, err := h.readRedrive(w, r, fleetjobs.ParseRedrive)
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	page, err := h.jobs.Redrive(r.Context(), originOf(r), filter, o)
+	return h.writeChange(w, r, page, err)
+}
+
+// optionsParser parses the body of a redrive or a redelivery.
+type optionsParser func(body []byte) (fleetjobs.RedriveOptions, error)
+
+// readRedrive is readOptions, unless the node is draining.
+func (h *handler) readRedrive(w http.ResponseWriter, r *http.Request, parse optionsParser) (fleetjobs.RedriveOptions, error) {
+	if err := h.drainingFault(); err != nil {
+		return fleetjobs.RedriveOptions{}, err
+	}
+	return h.readOptions(w, r, parse)
+}
+
+func (h *handler) readOptions(w http.ResponseWriter, r *http.Request, parse optionsParser) (fleetjobs.RedriveOptions, error) {
+	body := h.buffer()
+	defer h.release(body)
+	if err := h.readBody(w, r, body); err != nil {
+		return fleetjobs.RedriveOptions{}, err
+	}
+	o, err := parse(bytes.Clone(*body))
+	if auth.Confined(r) {
+		o.Confine = h.confineJob
+	}
+	return o, err
+}
+
+// compareRerun serves POST fleetjobs.RerunsPath. It responds with 200 if the job is a rerun that has the body's
+// headers, and otherwise with 409.
+func (h *handler) compareRerun(w http.ResponseWriter, r *http.Request, id job.ID) int {
+	o, err := h.readOptions(w, r, fleetjobs.ParseRedrive)
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	reply, err := h.jobs.CompareRerun(r.Context(), originOf(r), id, o)
+	return h.respond(w, r, reply, err, func() int { return writeJSON(w, http.StatusOK, struct{}{}) })
+}
+
+// redriven serves GET fleetjobs.RedrivenPath. It returns those of the comma-separated ids whose copy on this node has
+// been redriven, or with a scope on any node of the region.
+func (h *handler) redriven(w http.ResponseWriter, r *http.Request) int {
+	texts := strings.Split(r.URL.Query().Get("ids"), ",")
+	if n := len(texts); n > fleetjobs.MaxLimit {
+		return h.fail(w, r, fault.New(fault.Invalid, "ids must have at most %d job IDs, got %d", fleetjobs.MaxLimit, n))
+	}
+	ids, scope := make([]job.ID, len(texts)), fanout.Node
+	for i, text := range texts {
+		id, err := job.ParseID(text)
+		if err != nil {
+			return h.fail(w, r, fault.New(fault.Invalid, "ids must be job IDs, got %.64q", text))
 		}
-		return d.repeat(h.handler, w, r, s.State.RedrivenAs.String())
+		ids[i] = id
 	}
-	got, err := d.submit(r.Context(), h.Intake, id)
-	unlock()
-	switch {
-	case err != nil:
-		setLoad(w.Header(), got.Load)
-		return h.forwardJobLookup(w, d.forPeer(r), id, err)
-	case got.Duplicate && r.URL.Query().Has(onlyOnce):
-		return h.fail(w, r, alreadyRedriven(id))
-	case got.Duplicate && !d.changes.Empty():
-		return d.repeat(h.handler, w, r, got.ID.String())
+	if r.URL.Query().Has("scope") {
+		scope = fanout.Region
 	}
-	return h.accepted(w, r, got)
+	return writeJSON(w, http.StatusOK, h.jobs.Redriven(r.Context(), scope, ids))
 }

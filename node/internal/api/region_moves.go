@@ -6,11 +6,11 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -19,14 +19,7 @@ type failover interface {
 	// CheckDrained returns a fault while this region is drained, and RegionFor then the region that takes a new job, or "".
 	CheckDrained() error
 	RegionFor(ctx context.Context, q *job.Request) string
-	// Moving reports whether a lookup can miss a job because it is moving between regions.
-	Moving() bool
-	// MovedWithin reports whether jobs have lately moved between regions.
-	MovedWithin(d time.Duration) bool
-	// Receivers returns the regions that have lately got jobs of this one, and a time before which those were accepted.
-	Receivers(within time.Duration) (regions []string, acceptedBefore time.Time)
-	// Tags returns the tags of the nodes in this region and in another.
-	Tags(otherRegion string) (ours, theirs map[job.NodeTag]bool)
+	fleetjobs.Moves
 
 	Drain(ctx context.Context, region string, all bool) (client.RegionMove, error)
 	DrainProgress(ctx context.Context, region string) (client.RegionMove, error)
@@ -84,6 +77,3 @@ func (h *handler) regionFor(ctx context.Context, q *job.Request) string {
 	}
 	return h.Failover.RegionFor(ctx, q)
 }
-
-// mayMissMovingJob reports whether the regions must be asked twice.
-func (h *handler) mayMissMovingJob() bool { return h.Failover != nil && h.Failover.Moving() }

@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/store"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
+	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
 // Every protocol header has two prefixes: the preferred one and an alias.
@@ -86,21 +88,6 @@ func status(k fault.Kind) int {
 	}
 }
 
-// asFault converts err to the fault that the client sees.
-func asFault(err error) *fault.Error {
-	var e *fault.Error
-	switch {
-	case errors.As(err, &e):
-		return e
-	case errors.Is(err, store.ErrNotFound):
-		return fault.New(fault.NotFound, "job not found")
-	case errors.Is(err, store.ErrClosed):
-		return fault.Wrap(fault.Unavailable, err, "the node has stopped")
-	default:
-		return fault.Wrap(fault.Internal, err, "")
-	}
-}
-
 // statusError is a rejection with a status that no kind of fault has.
 type statusError struct {
 	status int
@@ -114,6 +101,15 @@ const statusClientClosed = 499
 
 // fail writes the error response for err and returns its status.
 func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) int {
+	if e, ok := errors.AsType[*fleetjobs.PeerError](err); ok {
+		return writeReply(w, e.Reply)
+	}
+	if _, ok := errors.AsType[*redirect.UnknownError](err); ok {
+		return h.notRouted(w, r, err, http.StatusBadGateway)
+	}
+	if e, ok := errors.AsType[*fleetjobs.LoadError](err); ok {
+		setLoad(w.Header(), e.Load)
+	}
 	code, body := h.errorResponse(w.Header(), r, err)
 	if code == statusClientClosed {
 		return code
@@ -126,7 +122,7 @@ func (h *handler) errorResponse(header http.Header, r *http.Request, err error) 
 	if e, ok := errors.AsType[*statusError](err); ok {
 		return e.status, errorBody{Error: e.text}
 	}
-	e := asFault(err)
+	e := apiwire.AsFault(err)
 	code := status(e.Kind)
 	body := errorBody{Error: e.Detail, Warnings: warnings(header)}
 	if id := r.PathValue("id"); e.Kind == fault.NotFound && id != "" {
@@ -179,6 +175,11 @@ func writeJSON(w http.ResponseWriter, status int, v any) int {
 	if err != nil { // only a NaN in a measurement can fail to marshal
 		status, body = http.StatusInternalServerError, []byte(`{"error":"internal error"}`)
 	}
+	return writeEncoded(w, status, body)
+}
+
+// writeEncoded is writeJSON for a body that is already JSON.
+func writeEncoded(w http.ResponseWriter, status int, body []byte) int {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_, _ = w.Write(append(body, '\n')) // a disconnected client cannot be sent an error

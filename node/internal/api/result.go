@@ -3,6 +3,7 @@ package api
 import (
 	"encoding/json/jsontext"
 	"encoding/json/v2"
+	"errors"
 	"io"
 	"math"
 	"net/http"
@@ -11,27 +12,72 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/disk/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/results"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // result serves GET /results, which returns the result for an idempotency key from this or another node.
-func (h lookup) result(w http.ResponseWriter, r *http.Request) int {
+func (h *handler) result(w http.ResponseWriter, r *http.Request) int {
 	key, err := h.keyOf(r.URL.RawQuery)
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	text, err := h.Results.Result(r.Context(), key)
-	if err != nil {
-		return h.forwardResultLookup(w, r, key, err)
+	return h.writeResult(w, r, key)
+}
+
+// resultNotFound is the body of a 404 for a result that a node which is away may have.
+type resultNotFound struct {
+	Error       string   `json:"error"`
+	AbsentNodes []string `json:"absent_nodes"`
+}
+
+// writeResult responds with the result for a key. r is the GET /results that other nodes get.
+func (h *handler) writeResult(w http.ResponseWriter, r *http.Request, key job.Key) int {
+	var text string
+	found, err := h.jobs.FindResult(r.Context(), originOf(r), fleetjobs.ResultSearch{
+		Query: r.URL.RawQuery,
+		Here: func() (err error) {
+			text, err = h.Results.Result(r.Context(), key)
+			return err
+		},
+		ToMembers: func() *fleetjobs.Reply { return sentReply(h.Cluster.ToKeyHolder(w, r, key)) },
+	})
+	if e, ok := errors.AsType[*fleetjobs.AbsentError](err); ok {
+		return writeJSON(w, http.StatusNotFound, resultNotFound{apiwire.AsFault(e).Detail, e.Nodes})
 	}
-	if status := h.wholeResult(w, r, text); status != 0 {
-		return status
+	if found.Region != "" {
+		h.relayResult(w, r, found.Region, found.Reply.Body)
+		return http.StatusOK
 	}
+	return h.respond(w, r, found.Reply, err, func() int {
+		if status := h.wholeResult(w, r, text); status != 0 {
+			return status
+		}
+		return writeEncoded(w, http.StatusOK, []byte(text))
+	})
+}
+
+// relayResult responds with a region's result. start is its response to a request for the start of the body.
+func (h *handler) relayResult(w http.ResponseWriter, r *http.Request, region string, start []byte) {
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = io.WriteString(w, text+"\n") // a disconnected client cannot be sent an error
-	return http.StatusOK
+	var head resultHead
+	relayed := false
+	if json.Unmarshal(start, &head) == nil && head.BodyTruncated {
+		// After an error, either the start serves or Copy has aborted the response.
+		_ = h.otherRegions().Get(r.Context(), region, "/results?"+r.URL.RawQuery, func(status int, body io.Reader) error {
+			relayed = status == http.StatusOK
+			if !relayed {
+				return nil
+			}
+			return newWriter(w, r).Copy(&http.Response{StatusCode: status, ContentLength: -1, Body: io.NopCloser(body)})
+		})
+	}
+	if !relayed {
+		_, _ = w.Write(start) // a disconnected client cannot be sent an error
+	}
 }
 
 // resultHead is the part of a response of GET /results that tells where the rest of its body is.
@@ -77,16 +123,14 @@ func (h *handler) resultAtHolder(w http.ResponseWriter, r *http.Request, id job.
 	}
 	r = r.Clone(r.Context())
 	r.URL.RawQuery += "&" + holderOnly
-	got := &heldResponse{header: make(http.Header), client: w}
-	status := h.Cluster.ToHolder(got, r, id)
+	reply := clientRelay{h, w, r, id}.HoldMembers()
 	switch {
-	case got.out != nil:
-	case status == http.StatusOK && jsontext.Value(got.Bytes()).IsValid():
-		_ = got.passOn(status) // a disconnected client cannot be sent an error
-	default:
+	case reply == nil:
 		return 0
+	case reply.Sent, reply.Status == http.StatusOK && jsontext.Value(reply.Body).IsValid():
+		return writeReply(w, reply)
 	}
-	return status
+	return 0
 }
 
 // callResult serves GET /results/call, which is GET /results for a client that has only the headers of its route call.
@@ -97,10 +141,13 @@ func (h *handler) callResult(w http.ResponseWriter, r *http.Request) int {
 	}
 	w.Header().Set(aqueductPrefix+"Lookup", "call") // distinguishes the node from a site that serves any path
 	w.Header().Set("Cache-Control", "no-store")
-	query := url.Values{"user_id": {routing.UserOf(r.Header)}, "idempotent_key": {name}}
-	r = r.Clone(r.Context())
-	r.URL.Path, r.URL.RawPath, r.URL.RawQuery = "/results", "", query.Encode()
-	return h.withSecondLookup(lookup.result)(w, r)
+	key := job.Key{UserID: routing.UserOf(r.Header), Name: name}
+	if err := checkUser(key.UserID); err != nil {
+		return h.fail(w, r, err)
+	}
+	forPeers := withPath(r, "/results")
+	forPeers.URL.RawQuery = url.Values{"user_id": {key.UserID}, "idempotent_key": {name}}.Encode()
+	return h.writeResult(w, forPeers, key)
 }
 
 // keyOf parses the idempotency key from the query string. The parameters have the same names as the fields of a job. As in a

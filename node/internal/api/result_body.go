@@ -1,47 +1,30 @@
 package api
 
 import (
-	"encoding/json/v2"
 	"maps"
-	"math"
 	"net/http"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
-	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 )
 
-// onlyStart is the query that asks for no more of a result than its job's state holds.
-const onlyStart = "result=start"
-
+// wantsOnlyStart reports whether a request has the query fleetjobs.OnlyStart.
 func wantsOnlyStart(r *http.Request) bool {
 	return r.URL.RawQuery != "" && r.URL.Query().Get("result") == "start"
 }
 
-// writeWithResult responds with the value that view builds around the result of a finished job.
-func (h *handler) writeWithResult(w http.ResponseWriter, r *http.Request, s job.Snapshot, view func(*resultView) any) int {
-	limit := int64(math.MaxInt64)
-	if wantsOnlyStart(r) {
-		limit = 0
-	}
-	s, body, err := h.ResultBodies.Open(r.Context(), s, limit)
+// writeDocument responds with doc and closes it, or responds with err.
+func (h *handler) writeDocument(w http.ResponseWriter, r *http.Request, doc *fleetjobs.Document, err error) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	defer body.Close()
-	memory := bodymem.Account{Budget: h.Memory}
-	defer memory.Close()
-	v := view(h.resultOf(s.State, body, &memory))
-	if body == nil {
-		return writeJSON(w, http.StatusOK, v)
+	defer doc.Close()
+	if doc.Body != nil {
+		return writeStreamed(w, r, doc.JSON, doc.Body)
 	}
-	encoded, err := json.Marshal(v)
-	if err != nil {
-		return h.fail(w, r, err)
-	}
-	return writeStreamed(w, r, encoded, body)
+	return writeEncoded(w, http.StatusOK, doc.JSON)
 }
 
 // writeStreamed responds with JSON that has the placeholder of body.
@@ -76,7 +59,10 @@ func (h *heldResponse) Write(p []byte) (int, error) {
 	if h.Len() <= heldBytes || h.status != http.StatusOK {
 		return len(p), nil
 	}
-	return len(p), h.passOn(h.status)
+	maps.Copy(h.client.Header(), h.header)
+	h.client.WriteHeader(h.status)
+	h.out = httpcopy.NewWriter(h.client, writeTimeout)
+	return len(p), h.out.Send(h.Bytes())
 }
 
 // SetWriteDeadline lets the relay abort a response that is passed on.
@@ -85,12 +71,4 @@ func (h *heldResponse) SetWriteDeadline(t time.Time) error {
 		return nil
 	}
 	return http.NewResponseController(h.client).SetWriteDeadline(t)
-}
-
-// passOn sends what is held.
-func (h *heldResponse) passOn(status int) error {
-	maps.Copy(h.client.Header(), h.header)
-	h.client.WriteHeader(status)
-	h.out = httpcopy.NewWriter(h.client, writeTimeout)
-	return h.out.Send(h.Bytes())
 }

@@ -39,13 +39,12 @@ var (
 )
 
 // response serves GET /jobs/{id}/response, which sends the decoded body of the target's response from an offset, and follows it.
-func (h lookup) response(w http.ResponseWriter, r *http.Request) int {
+func (h *handler) response(w http.ResponseWriter, r *http.Request, id job.ID) int {
 	w, done := socket.ResetOnAbort(untrustedWriter{w}, r)
 	defer done()
-	id, idErr := idOf(r)
 	offset, offsetErr := queryCount(r, "offset")
 	attempt, attemptErr := queryCount(r, "attempt")
-	if err := cmp.Or(idErr, offsetErr, attemptErr); err != nil {
+	if err := cmp.Or(offsetErr, attemptErr); err != nil {
 		return h.fail(w, r, err)
 	}
 	r = r.Clone(r.Context())
@@ -53,20 +52,19 @@ func (h lookup) response(w http.ResponseWriter, r *http.Request) int {
 	if _, fromPeer := cluster.HopOf(r); !fromPeer {
 		r.Header.Set(credentialsHeader, string(routing.Presented(r.Header)))
 	}
-	waiter := h.Clients.NewWaiter(nil)
-	defer waiter.Leave()
-	resp, err := h.awaitResponse(r, waiter, id, int(attempt))
-	if err == nil {
-		defer resp.Payload.Close()
-		err = h.sendFrom(w, r, resp, offset, !waiter.State().InFlight)
-	}
-	switch {
-	case err == nil:
-		return http.StatusOK
-	case r.Context().Err() != nil:
-		return statusClientClosed
-	}
-	return h.forwardJobLookup(w, r, id, err)
+	return h.atHolder(w, r, id, func() (int, error) {
+		waiter := h.Clients.NewWaiter(nil)
+		defer waiter.Leave()
+		resp, err := h.awaitResponse(r, waiter, id, int(attempt))
+		if err == nil {
+			defer resp.Payload.Close()
+			err = h.sendFrom(w, r, resp, offset, !waiter.State().InFlight)
+		}
+		if err != nil && r.Context().Err() != nil {
+			return statusClientClosed, nil
+		}
+		return http.StatusOK, err
+	})
 }
 
 func queryCount(r *http.Request, name string) (int64, error) {

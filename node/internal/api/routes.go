@@ -59,7 +59,7 @@ type keyView struct {
 
 // listRoutes serves GET /routes.
 func (h *handler) listRoutes(w http.ResponseWriter, r *http.Request) int {
-	params, err := paramsOf(r.URL.RawQuery, "user_id")
+	params, err := apiwire.ParseParams(r.URL.RawQuery, "user_id")
 	if err != nil {
 		return h.fail(w, r, err)
 	}
@@ -90,7 +90,7 @@ func (h *handler) listRoutes(w http.ResponseWriter, r *http.Request) int {
 
 // useOwnersHealth replaces the health of backends with what their route's owner knows, because it makes the calls.
 func (h *handler) useOwnersHealth(ctx context.Context, views []routeView) {
-	ask := getJSON[routeList](h.Cluster, "/routes")
+	ask := fanout.GetJSON[routeList](h.Cluster, "/routes")
 	result, _ := fanout.Ask(ctx, h.Peers, fanout.Request[routeList]{
 		Scope: fanout.Region, Timeout: time.Second,
 		Member: func(ctx context.Context, id string) (routeList, error) {

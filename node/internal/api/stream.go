@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/disk/tempfile"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -23,11 +24,7 @@ const (
 )
 
 // stream serves GET /jobs/{id}/stream, which sends a job's events until the job finishes.
-func (h lookup) stream(w http.ResponseWriter, r *http.Request) int {
-	id, err := idOf(r)
-	if err != nil {
-		return h.fail(w, r, err)
-	}
+func (h *handler) stream(w http.ResponseWriter, r *http.Request, id job.ID) int {
 	observe, err := observeParam(r)
 	if err != nil {
 		return h.fail(w, r, err)
@@ -38,13 +35,19 @@ func (h lookup) stream(w http.ResponseWriter, r *http.Request) int {
 		defer h.Via.OnRevoked(user, time.Now(), cancel)()
 		r = r.WithContext(ctx)
 	}
-	live := h.Hub.Subscribe(id) // subscribe before reading the job, so that no event is missed
-	defer live.Close()
-	s, err := h.Jobs.Get(r.Context(), id)
-	if err != nil {
-		live.Close()
-		return h.forwardJobLookup(w, r, id, err)
-	}
+	return h.atHolder(w, r, id, func() (int, error) {
+		live := h.Hub.Subscribe(id) // subscribe before reading the job, so that no event is missed
+		defer live.Close()
+		s, err := h.Jobs.Get(r.Context(), id)
+		if err != nil {
+			return 0, err
+		}
+		return h.streamHere(w, r, s, live, observe), nil
+	})
+}
+
+// streamHere sends the events of a job of this node.
+func (h *handler) streamHere(w http.ResponseWriter, r *http.Request, s job.Snapshot, live *events.Subscription, observe bool) int {
 	if observe {
 		w.Header().Set("X-Aqueduct-Observe", "true")
 	}
@@ -58,7 +61,7 @@ func (h lookup) stream(w http.ResponseWriter, r *http.Request) int {
 		return http.StatusOK
 	}
 	js := jobStream{
-		handler: h.handler, live: live, source: events.Follow(live, h.Delivery.Of(s.Job).Apply(s), lastID), tracker: newQueueTracker(s),
+		handler: h, live: live, source: events.Follow(live, h.Delivery.Of(s.Job).Apply(s), lastID), tracker: newQueueTracker(s),
 		replayed: s.State.Phase().Ended(), observe: observe, stored: s,
 	}
 	return js.serve(w, r)
@@ -204,7 +207,7 @@ func (js *jobStream) position(ctx context.Context) error {
 	if err != nil || !ok {
 		return js.heartbeatIfDue()
 	}
-	return js.out.event(events.Position(e.ID, js.source.Last(), at.Position, etaMS(at)))
+	return js.out.event(events.Position(e.ID, js.source.Last(), at.Position, fleetjobs.ETAMS(at)))
 }
 
 // heartbeatIfDue sends a keep-alive if the stream has been idle for the heartbeat interval.
@@ -240,7 +243,7 @@ func (p *queueTracker) update(e events.Event) {
 
 // find returns the job's queue entry, and false if the job cannot be waiting in its queue. A retry gives the job a new
 // entry, which find reads from the store.
-func (p *queueTracker) find(ctx context.Context, jobs Jobs) (job.Entry, bool) {
+func (p *queueTracker) find(ctx context.Context, jobs fleetjobs.Jobs) (job.Entry, bool) {
 	if p.inFlight || time.Now().UnixMilli() < p.due {
 		return p.entry, false
 	}

@@ -10,41 +10,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
-
-// receipt is the response to an accepted or duplicate submission.
-type receipt struct {
-	JobID           string     `json:"job_id"`
-	Status          job.Status `json:"status"`
-	Duplicate       bool       `json:"duplicate,omitempty"`
-	PayloadMismatch bool       `json:"payload_mismatch,omitempty"`
-	JobGone         bool       `json:"job_gone,omitempty"`
-	ResultKey       string     `json:"result_key,omitempty"`
-	RedriveOf       string     `json:"redrive_of,omitempty"`
-	// Result is set for a duplicate /proxy request whose job has finished.
-	Result   *resultView `json:"result,omitempty"`
-	Warnings []string    `json:"warnings,omitempty"`
-}
-
-const cancelledKeyWarning = "the job with this idempotent_key was cancelled and will not run; redrive it or use a new key"
-
-const jobGoneWarning = "the job with this idempotent_key has run, and the node has deleted it and its result for room"
-
-func receiptOf(got intake.Receipt) receipt {
-	var warnings []string
-	if got.Cancelled {
-		warnings = []string{cancelledKeyWarning}
-	}
-	if got.JobGone {
-		warnings = []string{jobGoneWarning}
-	}
-	return receipt{
-		JobID: got.ID.String(), Status: got.Status, Duplicate: got.Duplicate, PayloadMismatch: got.PayloadMismatch, ResultKey: got.ResultKey,
-		JobGone: got.JobGone, Warnings: warnings,
-	}
-}
 
 // submit serves POST /jobs. It accepts the job or forwards it to the tenant's owner.
 func (h *handler) submit(w http.ResponseWriter, r *http.Request) int {
@@ -117,14 +86,11 @@ func isolate(header http.Header) bool {
 
 // accepted writes the receipt: 201 for a new job and 200 for a duplicate.
 func (h *handler) accepted(w http.ResponseWriter, r *http.Request, got intake.Receipt) int {
-	body := receiptOf(got)
+	body := fleetjobs.ReceiptOf(got)
 	header := w.Header()
 	body.Warnings = append(body.Warnings, warnings(header)...)
 	setWarnings(header, body.Warnings)
 	setDurability(header, got.Durability)
-	if !got.RedriveOf.IsZero() {
-		body.RedriveOf = got.RedriveOf.String()
-	}
 	if got.Duplicate {
 		h.Logger.LogAttrs(r.Context(), slog.LevelDebug, "duplicate idempotency key", slog.String("job_id", body.JobID))
 		return writeJSON(w, http.StatusOK, body)

@@ -7,12 +7,9 @@ import (
 	"encoding/json/v2"
 	"maps"
 	"net/http"
-	"net/url"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
@@ -72,39 +69,10 @@ func (h *handler) target(w http.ResponseWriter, r *http.Request) int {
 // hostOf returns the host that a request's path names. The path of a URL does not count, because an override covers a whole host.
 func hostOf(r *http.Request) (string, error) {
 	name := r.PathValue("host")
-	if u, ok := httpURL(name); ok {
+	if u, ok := apiwire.HTTPURL(name); ok {
 		name = u.Host
 	}
-	return targetHost("the target", name)
-}
-
-func httpURL(name string) (*url.URL, bool) {
-	u, err := url.Parse(name)
-	return u, err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""
-}
-
-// targetHost returns the canonical form of a name that a client gives for a target: a host, its URL, pool@<id> or pool:<id>.
-// It rejects a URL with a path, with which a filter would select more jobs than it seems to.
-func targetHost(field, name string) (string, error) {
-	if u, ok := httpURL(name); ok {
-		if strings.Trim(u.Path, "/")+u.RawQuery != "" {
-			if strings.Contains(name, "@") { // u.Host may be a part of a password
-				return "", fault.New(fault.Invalid, "%s must be a host, got %q", field, display.URL(name))
-			}
-			return "", fault.New(fault.Invalid, "%s selects a whole host, so it must be %s, got %q", field, u.Host, display.URL(name))
-		}
-		name = u.Host
-	}
-	if id, ok := job.PoolOfTarget(name); ok && !job.ValidHost(name) { // pool:8000 is a host
-		name = job.PoolHost(id)
-	}
-	if id, ok := job.PoolOfHost(name); ok {
-		return name, job.CheckPoolID("the pool's ID", id)
-	}
-	if !job.ValidHost(name) {
-		return "", fault.New(fault.Invalid, "%s must be host or host:port as in the URL, got %q", field, display.Value(name))
-	}
-	return job.HostOf(name), nil
+	return apiwire.TargetHost("the target", name)
 }
 
 // applyLimits overrides the limits of the host in the path, and responds with the new state of its targets.

@@ -2,7 +2,6 @@ package api
 
 import (
 	"cmp"
-	"encoding/binary"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"fmt"
@@ -14,9 +13,10 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
-	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // timelineDays is how many days of usage a page of a timeline has.
@@ -35,9 +35,9 @@ type timeline struct {
 
 // timelineEntry is a job at its acceptance, or a session at its latest message.
 type timelineEntry struct {
-	At      int64          `json:"at"`
-	Job     *summary       `json:"job,omitzero"`
-	Session jsontext.Value `json:"session,omitzero"`
+	At      int64              `json:"at"`
+	Job     *fleetjobs.Summary `json:"job,omitzero"`
+	Session jsontext.Value     `json:"session,omitzero"`
 }
 
 // userReport has the fields of GET /websocket/sessions, GET /usage and GET /users that a timeline takes.
@@ -60,13 +60,13 @@ func (h *handler) timelineRoute() mux.Route {
 
 // timeline serves GET /users/timeline: one user's jobs, calls and sessions in the fleet, newest first.
 func (h *handler) timeline(w http.ResponseWriter, r *http.Request) int {
-	filter, err := h.timelineFilterOf(r)
+	filter, err := timelineFilterOf(r)
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	user, end := filter.query.UserID, time.Now().Add(time.Hour) // another node's clock may be ahead
+	user, end := filter.StoreQuery().UserID, time.Now().Add(time.Hour) // another node's clock may be ahead
 	lastDay := time.Now().UTC()
-	if before := filter.query.Before; !before.IsZero() {
+	if before := filter.StoreQuery().Before; !before.IsZero() {
 		end = before.Time()
 		lastDay = end.UTC()
 	}
@@ -76,41 +76,42 @@ func (h *handler) timeline(w http.ResponseWriter, r *http.Request) int {
 	var sessions, usage, routes userReport
 	var asking sync.WaitGroup
 	asking.Go(func() {
-		params := url.Values{"scope": {"fleet"}, "limit": {strconv.Itoa(maxLimit)}}
+		params := url.Values{"scope": {"fleet"}, "limit": {strconv.Itoa(fleetjobs.MaxLimit)}}
 		sessions = h.reportOn(r, user, "/websocket/sessions", params)
 	})
 	asking.Go(func() { usage = h.reportOn(r, user, "/usage", days) })
 	asking.Go(func() { routes = h.reportOn(r, user, "/users", url.Values{"scope": {"fleet"}}) })
-	found, err := h.selectJobs(r.Context(), filter)
-	if asking.Wait(); err != nil {
+	found, err := h.jobs.List(r.Context(), fleetjobs.Origin{}, filter)
+	asking.Wait()
+	if err != nil {
 		return h.fail(w, r, err)
 	}
 	return writeJSON(w, http.StatusOK, timeline{
-		UserID: user, Entries: timelineEntries(found, sessions.Sessions, end), NextCursor: found.end().NextCursor,
+		UserID: user, Entries: timelineEntries(found, sessions.Sessions, end), NextCursor: fleetjobs.CursorOf(found.Next),
 		Usage: append([]jsontext.Value{}, usage.Usage...), Routes: append([]jsontext.Value{}, routes.Users...),
 		Missing: missingOf(found, sessions, usage, routes),
 	})
 }
 
 // timelineFilterOf returns the filter of a timeline's jobs. A job's ID starts with its time, so before is a cursor.
-func (h *handler) timelineFilterOf(r *http.Request) (jobFilter, error) {
-	params, err := paramsOf(r.URL.RawQuery, "user_id", "before", "limit", "cursor")
+func timelineFilterOf(r *http.Request) (fleetjobs.Filter, error) {
+	params, err := apiwire.ParseParams(r.URL.RawQuery, "user_id", "before", "limit", "cursor")
 	if err != nil {
-		return jobFilter{}, err
+		return fleetjobs.Filter{}, err
 	}
 	if !params.Has("user_id") {
-		return jobFilter{}, fault.New(fault.Invalid, "user_id is required")
+		return fleetjobs.Filter{}, fault.New(fault.Invalid, "user_id is required")
 	}
-	before, err := timeParam(params, "before")
+	before, err := apiwire.TimeParam(params, "before")
 	if err != nil {
-		return jobFilter{}, err
+		return fleetjobs.Filter{}, err
 	}
-	if params.Del("before"); before != 0 && params.Get("cursor") == "" {
-		var id job.ID
-		binary.BigEndian.PutUint64(id[:], uint64(min(before, time.Now().Add(time.Hour).UnixMilli()))<<16)
-		params.Set("cursor", cursorOf(id))
+	params.Del("before")
+	if before != 0 && params.Get("cursor") == "" {
+		end := time.UnixMilli(min(before, time.Now().Add(time.Hour).UnixMilli()))
+		params.Set("cursor", fleetjobs.CursorOf(fleetjobs.FirstIDAt(end)))
 	}
-	return h.filterOf(params, defaultLimit, fanout.Fleet)
+	return fleetjobs.ParseFilter(params, fleetjobs.DefaultLimit, fanout.Fleet)
 }
 
 // recordedResponse is a bufferedResponse that keeps its status.
@@ -138,16 +139,16 @@ func (h *handler) reportOn(r *http.Request, user, path string, params url.Values
 }
 
 // timelineEntries merges a page of jobs with the sessions that were last active in its time, which ends before end.
-func timelineEntries(found selection, sessions []jsontext.Value, end time.Time) []timelineEntry {
+func timelineEntries(found fleetjobs.Selection, sessions []jsontext.Value, end time.Time) []timelineEntry {
 	entries := []timelineEntry{}
-	for _, j := range found.jobs {
-		entries = append(entries, timelineEntry{At: j.summary.CreatedAt, Job: &j.summary})
+	for _, j := range found.Jobs {
+		entries = append(entries, timelineEntry{At: j.Summary.CreatedAt, Job: &j.Summary})
 	}
 	for _, text := range sessions {
 		var s struct {
 			At int64 `json:"updated_at"`
 		}
-		if json.Unmarshal(text, &s) == nil && s.At < end.UnixMilli() && s.At >= found.next.Time().UnixMilli() {
+		if json.Unmarshal(text, &s) == nil && s.At < end.UnixMilli() && s.At >= found.Next.Time().UnixMilli() {
 			entries = append(entries, timelineEntry{At: s.At, Session: text})
 		}
 	}
@@ -155,14 +156,14 @@ func timelineEntries(found selection, sessions []jsontext.Value, end time.Time) 
 	return entries
 }
 
-func missingOf(found selection, reports ...userReport) []string {
+func missingOf(found fleetjobs.Selection, reports ...userReport) []string {
 	missing := []string{}
-	silent := slices.Clone(found.leftOut)
-	for _, n := range found.skipped {
+	silent := slices.Clone(found.LeftOut)
+	for _, n := range found.Skipped {
 		silent = append(silent, n.NodeID)
 	}
 	for _, report := range reports {
-		silent = slices.Concat(silent, report.Unreachable, report.MissingNodes, regionNames(report.MissingRegions))
+		silent = slices.Concat(silent, report.Unreachable, report.MissingNodes, fanout.RegionNames(report.MissingRegions))
 		if report.Error != "" {
 			missing = append(missing, report.Error)
 		}

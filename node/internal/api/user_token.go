@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/internal/caller"
@@ -71,41 +70,19 @@ func (h *handler) countRedrivenCall(q *job.Request) {
 //
 // The node finds the job's user before it serves or forwards the request, and a job never changes its user. The check therefore
 // holds wherever the job is.
-func (h *handler) onlyOwnJob(serve endpoint) endpoint {
-	return func(w http.ResponseWriter, r *http.Request) int {
+func (h *handler) onlyOwnJob(serve jobEndpoint) jobEndpoint {
+	return func(w http.ResponseWriter, r *http.Request, id job.ID) int {
 		user := caller.User(r.Context())
 		if user == "" {
-			return serve(w, r)
+			return serve(w, r, id)
 		}
-		id, err := idOf(r)
-		if err != nil {
+		head, err := h.jobs.Head(r.Context(), id)
+		switch {
+		case err != nil:
 			return h.fail(w, r, err)
-		}
-		switch found, status := h.findJobOrFail(w, r, id); {
-		case status != 0:
-			return status
-		case found.UserID != user:
+		case head.UserID != user:
 			return h.fail(w, r, fault.New(fault.NotFound, "job not found"))
 		}
-		return serve(w, r)
-	}
-}
-
-// findJobOrFail returns the job in the request's path, or zero if there is no such job. If the lookup fails, it
-// responds with the failure and returns its status.
-func (h *handler) findJobOrFail(w http.ResponseWriter, r *http.Request, id job.ID) (_ foundJob, status int) {
-	if s, err := h.Jobs.Get(r.Context(), id); err == nil {
-		return foundJob{UserID: s.Job.Request.UserID, Status: s.State.Phase()}, 0
-	}
-	switch found := h.findJob(r, id); {
-	case found.status == http.StatusNotFound:
-		return foundJob{}, 0
-	case r.Context().Err() != nil:
-		return foundJob{}, statusClientClosed
-	case found.status == http.StatusOK:
-		return found, 0
-	default:
-		w.Header().Set("Retry-After", cmp.Or(found.response.header.Get("Retry-After"), "1"))
-		return foundJob{}, writeJSON(w, found.status, errorBody{Error: found.Error})
+		return serve(w, r, id)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/accesslog"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
@@ -142,7 +143,7 @@ func (h *handler) serveJob(w http.ResponseWriter, r *http.Request, route *routin
 	if got.Response == nil {
 		header.Set("Location", "/jobs/"+got.ID.String())
 		header.Set("Preference-Applied", "respond-async")
-		return writeJSON(w, http.StatusAccepted, receiptOf(got.Receipt))
+		return writeJSON(w, http.StatusAccepted, fleetjobs.ReceiptOf(got.Receipt))
 	}
 	if got.Replayed {
 		header.Set("Idempotent-Replayed", "true")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/upload"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -104,7 +105,7 @@ func (h *handler) readViaBody(w http.ResponseWriter, r *http.Request, route *rou
 	}
 	defer h.release(body)
 	if err := h.readRawBody(w, r, body, limit); err != nil {
-		if e := asFault(err); e.Kind == fault.TooLarge {
+		if e := apiwire.AsFault(err); e.Kind == fault.TooLarge {
 			e.Detail += "; set max_body on the route to allow more"
 		}
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/wire/sdkerror"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/crosssite"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
@@ -112,7 +113,7 @@ func (h *handler) runHop(w http.ResponseWriter, r *http.Request, route *routing.
 func (h *handler) hopError(w http.ResponseWriter, r *http.Request, route *routing.Route, got routes.Result, err error) int {
 	if fault.Is(err, fault.NotFound) { // the sender recognizes this code, as it does a backend's
 		h.markHop(w.Header(), route, true)
-		return writeJSON(w, http.StatusNotFound, sdkerror.New(sdkerror.Detail{Code: "model_not_found", Message: asFault(err).Detail}))
+		return writeJSON(w, http.StatusNotFound, sdkerror.New(sdkerror.Detail{Code: "model_not_found", Message: apiwire.AsFault(err).Detail}))
 	}
 	maybeExecuted := !got.NotExecuted(err)
 	h.markHop(w.Header(), route, maybeExecuted)
@@ -151,7 +152,7 @@ func withoutRetry(err error) error {
 	case fromTarget, fault.Is(err, fault.Conflict), errors.Is(err, context.Canceled): // unambiguous
 		return err
 	}
-	return &routes.TargetError{Detail: asFault(err).Detail, MaybeExecuted: true}
+	return &routes.TargetError{Detail: apiwire.AsFault(err).Detail, MaybeExecuted: true}
 }
 
 // markServed replaces the mark of a declined hop. The nil entry keeps out a backend's header of that name.

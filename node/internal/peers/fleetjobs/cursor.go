@@ -74,3 +74,14 @@ func parseFleetCursor(s string) (c fleetCursor, ok bool) {
 	err = json.Unmarshal(text, &c)
 	return c, err == nil && len(c.Regions) > 0
 }
+
+// cursorAt returns the cursor of the page that starts with a job.
+func cursorAt(id job.ID) job.ID {
+	for i := len(id) - 1; i >= 0; i-- { // a cursor excludes its own ID, so add one
+		id[i]++
+		if id[i] != 0 {
+			break
+		}
+	}
+	return id
+}

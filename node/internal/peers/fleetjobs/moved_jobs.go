@@ -24,6 +24,11 @@ var errSameNodeID = errors.New(
 // movesBetweenRegions reports whether the regions must be asked twice.
 func (s *Service) movesBetweenRegions() bool { return s.cfg.Moves != nil && s.cfg.Moves.Moving() }
 
+// regionsShareJobs reports whether two regions may have copies of the same finished job.
+func (s *Service) regionsShareJobs() bool {
+	return s.cfg.Moves != nil && s.cfg.Moves.MovedWithin(followFilters)
+}
+
 // withMovedJobs adds to this region's page the jobs that have left it. A job reaches its new region before it leaves
 // the old one, so the other regions must be asked last.
 func (s *Service) withMovedJobs(ctx context.Context, f Filter, own Selection) Selection {

@@ -112,3 +112,10 @@ func mergePages(pages []Selection, limit int) (merged Selection) {
 }
 
 func compareIDs(a, b job.ID) int { return bytes.Compare(a[:], b[:]) }
+
+func (s Selection) ids() (ids []job.ID) {
+	for _, j := range s.Jobs {
+		ids = append(ids, j.ID)
+	}
+	return ids
+}

@@ -4,9 +4,16 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/worker/progress"
@@ -19,6 +26,21 @@ import (
 type Jobs interface {
 	Get(ctx context.Context, id job.ID) (job.Snapshot, error)
 	List(ctx context.Context, q store.Query) (store.Page, error)
+}
+
+// Intake creates the reruns of this node's jobs.
+type Intake interface {
+	Redrive(ctx context.Context, id job.ID) (intake.Receipt, error)
+	// RedriveEdited is Redrive with a request that edit has changed. With again, it returns no duplicate.
+	RedriveEdited(ctx context.Context, id job.ID, again bool, edit func(*job.Request) error) (intake.Receipt, error)
+}
+
+// Webhooks changes the webhook deliveries of this node.
+type Webhooks interface {
+	Drop(ctx context.Context, id job.ID) error
+	Redeliver(ctx context.Context, id job.ID, edit func(*job.Request) error) error
+	// Lock keeps a job from returning to its owner before its redrive has marked it.
+	Lock(ctx context.Context, id job.ID) (unlock func())
 }
 
 // Cluster reaches the other members.
@@ -53,7 +75,21 @@ type Moves interface {
 // Deps holds the dependencies that the node's features set. A field is required unless its comment describes the zero
 // value.
 type Deps struct {
-	Jobs Jobs
+	Jobs     Jobs
+	Watch    *JobWatch
+	Webhooks Webhooks
+	// Cancel cancels a job of this node and returns the job. For a job that has finished in another way, Cancel returns
+	// the job and a Conflict fault. If Cancel is nil, cancellations are rejected.
+	Cancel func(ctx context.Context, id job.ID) (job.Snapshot, error)
+	// Delete deletes finished jobs of this node, given with their idempotency keys. It skips a job that has work left.
+	// If Delete is nil, deletions are rejected.
+	Delete func(ctx context.Context, jobs map[job.ID]job.Key) error
+	// KeptKeys is nil if the store keeps no idempotency key without its job.
+	KeptKeys KeptKeys
+	// ResultBodies has the large results of Jobs. It may be nil.
+	ResultBodies *resultbody.Source
+	// Standing returns the queue position of e, or false if e is not waiting in a queue.
+	Standing func(ctx context.Context, e job.Entry) (apiwire.Standing, bool, error)
 	// Delivery gives the retries of a job that sets none. It may be nil.
 	Delivery delivery.Source
 	// Live returns the state in memory of an unfinished job. If it is nil, jobs are shown without their progress.
@@ -72,6 +108,14 @@ type Deps struct {
 
 	// Unrestored returns this node's ID while it may have jobs to restore.
 	Unrestored func() string
+	// CheckAbsent returns a fault if a job that no node has found may have a copy.
+	CheckAbsent func(ctx context.Context, id job.ID) error
+	// AbsentHolders returns the former members whose jobs have only their copies.
+	AbsentHolders func() []string
+	// ConfirmCancelled returns a fault until a job's copy has its cancellation.
+	ConfirmCancelled func(ctx context.Context, j *job.Job) error
+	// Orphan returns a job from its copy while no running node has the job.
+	Orphan func(ctx context.Context, id job.ID) (job.Snapshot, bool)
 }
 
 // Config configures a Service.
@@ -80,17 +124,31 @@ type Config struct {
 	// Cluster is nil outside a cluster.
 	Cluster Cluster
 	// Moves is nil if no job can move between regions.
-	Moves Moves
+	Moves  Moves
+	Intake Intake
+	// Hub closes its channel when the node ends its clients' waits, before it stops.
+	Hub interface{ Closed() <-chan struct{} }
+	// DeleteAnswers deletes the responses that pages could resume from deleted jobs. It may be nil.
+	DeleteAnswers func(deleted map[job.ID]bool)
+	// Memory and Decoding limit the results that the node holds and decodes for its clients.
+	Memory   bodymem.Budget
+	Decoding *contentcoding.Limiter
+	// Failures logs the errors that a Service reports only as a message.
+	Failures *ratelog.Alarm
 }
 
 // Service reaches the jobs of all nodes. It is safe for concurrent use.
 type Service struct {
 	cfg Config
+	// redriving is a one-slot semaphore for redrives by filter, so that two of them do not rerun the same job.
+	redriving     chan struct{}
+	redrivePlan   redrivePlan // guarded by redriving
+	redriveClaims sync.Map    // has the IDs of the jobs that claimRedrive has claimed
 }
 
 // New returns a Service. It starts no goroutines.
 func New(c Config) *Service {
-	return &Service{cfg: c}
+	return &Service{cfg: c, redriving: make(chan struct{}, 1)}
 }
 
 // Origin describes the sender of a request. The zero value is a client without a user token.

@@ -1,21 +1,22 @@
-package api
+package fleetjobs
 
 import (
 	"context"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// etaMS returns the estimated time until dispatch in milliseconds, or nil if there is no estimate.
-func etaMS(s apiwire.Standing) *int64 {
-	switch s.For {
+// ETAMS returns the estimated time until dispatch in milliseconds, or nil if there is no estimate.
+func ETAMS(snap apiwire.Standing) *int64 {
+	switch snap.For {
 	case forNotReady, forPoolEmpty, forTargetDown, forPromptCache:
 		return nil
 	}
-	return new(s.ETA.Milliseconds())
+	return new(snap.ETA.Milliseconds())
 }
 
 // waiting is the JSON form of why a job waits and when it may run.
@@ -40,32 +41,32 @@ const (
 	forPromptCache = "prompt_cache" // later calls pass the held call, so its position gives no ETA
 )
 
-// waitingOf explains why a job waits. It returns nil if the job is running or finished, or if its position cannot be read
-// now.
-func (h *handler) waitingOf(ctx context.Context, s job.Snapshot) *waiting {
-	st := s.State
+// waitingOf explains why a job waits. It returns nil if the job is running or finished, or if its position cannot be
+// read now.
+func (s *Service) waitingOf(ctx context.Context, snap job.Snapshot) *waiting {
+	st := snap.State
 	switch {
 	case st.Phase().Ended():
 		return nil
 	case st.Parked():
-		return h.orderOf(s.Job)
+		return s.orderOf(snap.Job)
 	case st.Delayed():
-		return delayOf(s)
+		return delayOf(snap)
 	case st.DueAt != 0 && !mayReturnToHold(st):
 		return retryOf(st)
 	case st.DueAt == 0 && st.Open():
 		return nil
 	}
-	at, ok, err := h.Standing(ctx, job.Entry{Lane: s.Job.Lane(), Order: st.Order, ID: s.Job.ID})
+	at, ok, err := s.cfg.Standing(ctx, job.Entry{Lane: snap.Job.Lane(), Order: st.Order, ID: snap.Job.ID})
 	switch {
 	case st.DueAt != 0 && at.For != forTargetDown:
 		return retryOf(st)
 	case st.DueAt == 0 && (err != nil || !ok):
 		return nil
 	}
-	w := &waiting{For: at.For, Position: at.Position, ETAMS: etaMS(at), Since: at.Since.UnixMilli()}
+	w := &waiting{For: at.For, Position: at.Position, ETAMS: ETAMS(at), Since: at.Since.UnixMilli()}
 	if at.Since.IsZero() {
-		w.Since = s.Job.CreatedAt
+		w.Since = snap.Job.CreatedAt
 	}
 	if at.For == forTargetDown {
 		w.DownSince, w.HeldUntil, w.LastError = at.Held.Since.UnixMilli(), at.Held.Until.UnixMilli(), at.Held.Error
@@ -73,7 +74,8 @@ func (h *handler) waitingOf(ctx context.Context, s job.Snapshot) *waiting {
 	return w
 }
 
-// mayReturnToHold reports whether a job's retry has the short delay after which held work waits in its queue again.
+// mayReturnToHold reports whether a job's retry has the short delay after which held work waits in its queue
+// again.
 func mayReturnToHold(st job.State) bool {
 	n := len(st.Attempts)
 	return n > 0 && !st.Attempts[n-1].Asked && st.Attempts[n-1].RetryWaitMS == pace.MinBackoff.Milliseconds()
@@ -88,6 +90,28 @@ func retryOf(st job.State) *waiting {
 		if last.Asked {
 			w.For = forRetryAfter
 		}
+	}
+	return w
+}
+
+// forDelay is the waiting.for of a job that waits for its execute_after.
+const forDelay = "delay"
+
+// delayOf describes the wait of a job that is not due yet.
+func delayOf(snap job.Snapshot) *waiting {
+	w := retryOf(snap.State)
+	w.For, w.Since = forDelay, snap.Job.CreatedAt
+	return w
+}
+
+// orderOf describes the wait of a parked job.
+func (s *Service) orderOf(j *job.Job) *waiting {
+	w := &waiting{For: waitreason.Order.String(), Since: j.CreatedAt}
+	if s.cfg.Live == nil {
+		return w
+	}
+	if id := s.cfg.Live(j).WaitsFor; !id.IsZero() && id != j.ID {
+		w.WaitsFor = id.String()
 	}
 	return w
 }

@@ -1,10 +1,11 @@
-package api
+package fleetjobs
 
 import (
 	"context"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"io"
+	"iter"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -14,46 +15,46 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 const (
-	// waitPath is where a node waits for a peer's jobs. The peer sends a waitPage at once. Unless that has news, it sends
-	// a second one when a job changes.
-	waitPath = "/internal/jobs/wait"
+	// WaitPath is where a node waits for a peer's jobs. The peer sends a waitPage at once. Unless that has news,
+	// it sends a second one when a job changes.
+	WaitPath = "/internal/jobs/wait"
+	// memberWaitTimeout is how long a round waits for a member's first page.
+	memberWaitTimeout = 2 * time.Second
 	// pollParallelism is the number of jobs that one round looks up at a time.
 	pollParallelism = 16
 )
 
-// peerWait is the body of a request to waitPath.
-type peerWait struct {
-	waitRequest
+// PeerWait is the body of a request to WaitPath.
+type PeerWait struct {
+	WaitRequest
 	User  string       `json:"user,omitzero"`
 	Scope fanout.Scope `json:"scope"`
 	// MaxBytes is the peer's share of the page.
 	MaxBytes int `json:"limit_bytes"`
 }
 
-// poster sends a request to waitPath at a member or a region, and returns the result of read for the response.
+// poster sends a request to WaitPath at a member or a region, and returns the result of read for the response.
 type poster func(ctx context.Context, peer, path string, body []byte, read func(status int, body io.Reader) error) error
 
-// waitForPeer serves waitPath.
-func (h *handler) waitForPeer(w http.ResponseWriter, r *http.Request) int {
-	var q peerWait
-	if err := h.readWait(w, r, &q, &q.waitRequest); err != nil {
-		return h.fail(w, r, err)
-	}
-	round := h.newWaitRound(r, q.JobIDs, q.User, q.MaxBytes)
-	defer round.close()
-	round.search(q.Scope)
-	first := round.take()
-	if sendLine(w, r, first.forPeer()); !first.hasNews() && len(first.Lacks) < len(q.JobIDs) {
+// WaitForPeer serves a peer's request at WaitPath. It yields one or two pages as JSON.
+func (s *Service) WaitForPeer(ctx context.Context, q PeerWait) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		round := s.newWaitRound(ctx, q.JobIDs, q.User, q.MaxBytes)
+		defer round.close()
+		round.search(q.Scope)
+		first := round.take()
+		if !yield(first.forPeer()) || first.hasNews() || len(first.Lacks) >= len(q.JobIDs) {
+			return
+		}
 		round.await(time.Now().Add(rereadAfter))
-		sendLine(w, r, round.take().forPeer())
+		yield(round.take().forPeer())
 	}
-	return http.StatusOK
 }
 
 func (p waitPage) forPeer() []byte {
@@ -64,13 +65,14 @@ func (p waitPage) forPeer() []byte {
 // searchPeers looks for the jobs that this node lacks. Each step gets those that the one before has not found: the
 // members that accepted them, the other members, the other regions, and a lookup of each job.
 func (round *waitRound) searchPeers(ids []job.ID, scope fanout.Scope) {
-	h := round.h
-	if h.Cluster != nil && scope != fanout.Node {
-		members := h.Cluster.PeerIDs()
+	s := round.s
+	if s.cfg.Cluster != nil && scope != fanout.Node {
+		members := s.cfg.Cluster.PeerIDs()
 		for _, accepted := range []bool{true, false} {
-			ids = round.askEach(h.Cluster.PostAndRead, members, fanout.Node, ids, func(member string) []job.ID {
+			ids = round.askEach(s.cfg.Cluster.PostAndRead, members, fanout.Node, ids, func(member string) []job.ID {
 				tag := job.TagOf(member)
-				return slices.DeleteFunc(slices.Clone(ids), func(id job.ID) bool { return (id.NodeTag() == tag) != accepted })
+				isForOthers := func(id job.ID) bool { return (id.NodeTag() == tag) != accepted }
+				return slices.DeleteFunc(slices.Clone(ids), isForOthers)
 			})
 		}
 	}
@@ -80,8 +82,8 @@ func (round *waitRound) searchPeers(ids []job.ID, scope fanout.Scope) {
 		round.page.Lacks = idStrings(ids)
 		return
 	}
-	if h.Regions != nil {
-		regions := exchange.Regions{Router: h.Regions}
+	if s.cfg.Regions != nil {
+		regions := s.otherRegions()
 		all := func(string) []job.ID { return ids }
 		ids = round.askEach(regions.PostAndRead, regions.PeerIDs(), fanout.Region, ids, all)
 	}
@@ -105,7 +107,7 @@ func (round *waitRound) askEach(
 	for _, peer := range peers {
 		if its := share(peer); len(its) > 0 {
 			asked++
-			q := peerWait{JobIDs: idStrings(its), User: round.user, Scope: scope}
+			q := PeerWait{JobIDs: idStrings(its), User: round.user, Scope: scope}
 			q.MaxBytes = max(round.maxBytes*len(its)/len(round.ids), 1)
 			round.running.Go(func() { round.waitAt(post, peer, q, claims) })
 		}
@@ -123,10 +125,10 @@ func (round *waitRound) askEach(
 }
 
 // waitAt waits at one peer. It sends the IDs that the peer has to claims, exactly once.
-func (round *waitRound) waitAt(post poster, peer string, q peerWait, claims chan<- []string) {
-	ctx, cancel := context.WithCancel(round.r.Context())
+func (round *waitRound) waitAt(post poster, peer string, q PeerWait, claims chan<- []string) {
+	ctx, cancel := context.WithCancel(round.ctx)
 	defer cancel()
-	patience := reportTimeout
+	patience := memberWaitTimeout
 	if q.Scope == fanout.Region {
 		patience = peerListTimeout // it asks its members in turn
 	}
@@ -137,8 +139,8 @@ func (round *waitRound) waitAt(post poster, peer string, q peerWait, claims chan
 	defer claim()
 	body, _ := json.Marshal(q) // strings always encode
 	// The jobs of a peer that fails stay unclaimed, and their lookup reports the failure.
-	_ = post(ctx, peer, waitPath, body, func(status int, response io.Reader) error {
-		pages := jsontext.NewDecoder(io.LimitReader(response, maxPeerPageBytes), jsontext.AllowInvalidUTF8(true))
+	_ = post(ctx, peer, WaitPath, body, func(status int, response io.Reader) error {
+		pages := jsontext.NewDecoder(io.LimitReader(response, fanout.MaxResponseBytes), jsontext.AllowInvalidUTF8(true))
 		var first, second waitPage
 		if status != http.StatusOK || json.UnmarshalDecode(pages, &first) != nil {
 			return nil
@@ -178,9 +180,8 @@ func (round *waitRound) merge(page waitPage) {
 // poll looks up each job as GET /jobs/{id} does. Only that tells an unknown job from one that is moving, that has only
 // its copy, or whose node is away. After one failure, the other jobs of the same node are not looked up.
 func (round *waitRound) poll(ids []job.ID) {
-	ctx, cancel := context.WithTimeout(round.r.Context(), peerListTimeout)
+	ctx, cancel := context.WithTimeout(round.ctx, peerListTimeout)
 	defer cancel()
-	r := round.r.WithContext(ctx)
 	var failures sync.Map // of job.NodeTag to the reason
 	var lookups errgroup.Group
 	lookups.SetLimit(pollParallelism)
@@ -189,12 +190,13 @@ func (round *waitRound) poll(ids []job.ID) {
 			id := ids[i]
 			why, failed := failures.Load(id.NodeTag())
 			if !failed {
-				if why = round.lookUp(r, id); why == "" {
+				why = round.lookUp(ctx, id)
+				if why == "" {
 					return nil
 				}
 				failures.Store(id.NodeTag(), why)
 			}
-			if text, _ := why.(string); round.r.Context().Err() == nil {
+			if text, _ := why.(string); round.ctx.Err() == nil {
 				round.unavailable(id.String(), text)
 			}
 			return nil
@@ -204,24 +206,28 @@ func (round *waitRound) poll(ids []job.ID) {
 }
 
 // lookUp looks up one job, and returns the reason if that fails.
-func (round *waitRound) lookUp(r *http.Request, id job.ID) (failure string) {
+func (round *waitRound) lookUp(ctx context.Context, id job.ID) (failure string) {
 	if round.full() {
 		return ""
 	}
-	found := round.h.findJob(r, id)
+	head, found, err := round.s.fetch(ctx, id)
 	switch {
-	case found.status == http.StatusNotFound, found.status == http.StatusOK && !round.allows(found.UserID):
+	case is(err, fault.NotFound):
 		round.add(id.String(), waitOutcome{})
-	case r.Context().Err() != nil && found.status != http.StatusOK:
+	case err != nil && ctx.Err() != nil:
 		return "a node that may hold the job has not responded in time"
-	case found.status != http.StatusOK:
-		return found.Error
-	case !found.Status.Ended():
-		round.remember(id, found.UserID, pollInterval)
-	case found.Result.BodyTruncated || found.Result.DecodedTruncated:
+	case err != nil:
+		return round.explain(err)
+	case !round.allows(head.UserID):
+		round.add(id.String(), waitOutcome{})
+	case !head.Status.Ended():
+		round.remember(id, head.UserID, pollInterval)
+	case found.Reply == nil:
+		round.add(id.String(), round.outcomeOf(found, true))
+	case head.Result.BodyTruncated || head.Result.DecodedTruncated:
 		round.add(id.String(), waitOutcome{TooLarge: true})
 	default:
-		round.add(id.String(), waitOutcome{Job: found.response.Bytes()})
+		round.add(id.String(), waitOutcome{Job: found.Reply.Body})
 	}
 	return ""
 }

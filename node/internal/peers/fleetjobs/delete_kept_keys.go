@@ -1,4 +1,4 @@
-package api
+package fleetjobs
 
 import (
 	"context"
@@ -17,29 +17,29 @@ type KeptKeys interface {
 
 // selectsKeptKeys reports whether a deletion by filter covers the kept keys of its user, or of all users. Nothing else
 // is known of their jobs, so a narrower filter covers none.
-func (f jobFilter) selectsKeptKeys() bool {
+func (f Filter) selectsKeptKeys() bool {
 	return f.conditions == conditions{} && f.query.Status == "" && f.query.Target == "" && f.query.Webhook == ""
 }
 
 // freeKeptKeys frees the keys on this node that a deletion covers. A job whose key it frees by ID counts as deleted.
-func (h *handler) freeKeptKeys(ctx context.Context, q deletion, deleted map[job.ID]bool) error {
-	if h.KeptKeys == nil {
+func (s *Service) freeKeptKeys(ctx context.Context, q Deletion, deleted map[job.ID]bool) error {
+	if s.cfg.KeptKeys == nil {
 		return nil
 	}
 	tenant := job.Key{UserID: q.User}.Tenant()
 	isOfUser := func(k store.KeptKey) bool { return q.User == "" || k.Tenant == tenant }
-	freed, err := h.KeptKeys.FreeKeys(ctx, q.IDs, isOfUser)
+	freed, err := s.cfg.KeptKeys.FreeKeys(ctx, q.IDs, isOfUser)
 	for _, id := range freed {
 		deleted[id] = true
 	}
 	others := 0
 	if err == nil && q.AllKeptKeys {
-		others, err = retention.FreeKeys(ctx, h.KeptKeys, func(k store.KeptKey) (free, more bool) {
+		others, err = retention.FreeKeys(ctx, s.cfg.KeptKeys, func(k store.KeptKey) (free, more bool) {
 			return isOfUser(k), true
 		})
 	}
 	if err == nil && len(freed)+others > 0 {
-		err = h.KeptKeys.Sync(ctx)
+		err = s.cfg.KeptKeys.Sync(ctx)
 	}
 	if err != nil {
 		return fault.Wrap(fault.Unavailable, err, "the store cannot free idempotency keys now")

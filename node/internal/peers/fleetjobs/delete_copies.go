@@ -1,11 +1,10 @@
-package api
+package fleetjobs
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -16,14 +15,14 @@ import (
 )
 
 const (
-	// deletePath is where a node asks a peer to delete its copies of finished jobs.
-	deletePath = "/internal/jobs/delete"
+	// DeletePath is where a node asks a peer to delete its copies of finished jobs.
+	DeletePath = "/internal/jobs/delete"
 	// deleteTimeout limits a deletion at one node.
 	deleteTimeout = 10 * time.Second
 )
 
-// deletion is the request and the response at deletePath.
-type deletion struct {
+// Deletion is the request and the response at DeletePath.
+type Deletion struct {
 	IDs   []job.ID     `cbor:"1,keyasint"`
 	User  string       `cbor:"2,keyasint"` // unless empty, the jobs of other users count as not found
 	Scope fanout.Scope `cbor:"3,keyasint"`
@@ -38,7 +37,7 @@ type deletion struct {
 type deletionResult struct {
 	Deleted map[job.ID]bool   `cbor:"1,keyasint"`
 	Kept    map[job.ID]string `cbor:"2,keyasint"` // why
-	Skipped []skippedNode     `cbor:"3,keyasint"`
+	Skipped []SkippedNode     `cbor:"3,keyasint"`
 }
 
 func (d *deletionResult) add(other deletionResult) {
@@ -48,34 +47,33 @@ func (d *deletionResult) add(other deletionResult) {
 }
 
 // deleteCopies deletes jobs at all members, and optionally in all regions.
-func (h *handler) deleteCopies(ctx context.Context, q deletion, allRegions bool) (deletionResult, error) {
-	if q.Scope = fanout.Region; allRegions {
+func (s *Service) deleteCopies(ctx context.Context, q Deletion, allRegions bool) (deletionResult, error) {
+	q.Scope = fanout.Region
+	if allRegions {
 		q.Scope = fanout.Fleet
 	}
-	got, err := h.deleteInScope(ctx, q)
+	got, err := s.deleteInScope(ctx, q)
 	if err == nil && len(q.IDs) > 0 && len(got.Skipped) == 0 {
 		// A job reaches its new node before it leaves the old one, so two passes cannot both miss it.
 		var again deletionResult
-		again, err = h.deleteInScope(ctx, q)
+		again, err = s.deleteInScope(ctx, q)
 		got.add(again)
 	}
 	return got, err
 }
 
-func (h *handler) deleteInScope(ctx context.Context, q deletion) (deletionResult, error) {
-	if h.Cluster != nil && q.Scope != fanout.Node {
-		if err := h.Cluster.Ready(); err != nil {
-			return deletionResult{}, err
-		}
+func (s *Service) deleteInScope(ctx context.Context, q Deletion) (deletionResult, error) {
+	if err := s.checkMembers(q.Scope); err != nil {
+		return deletionResult{}, err
 	}
-	result, err := fanout.Ask(ctx, h.Peers, fanout.Request[deletionResult]{
+	result, err := fanout.Ask(ctx, s.cfg.Peers, fanout.Request[deletionResult]{
 		Scope: q.Scope, Timeout: deleteTimeout, Results: true,
-		Self: func(ctx context.Context) (deletionResult, error) { return h.deleteLocal(ctx, q) },
+		Self: func(ctx context.Context) (deletionResult, error) { return s.deleteLocal(ctx, q) },
 		Member: func(ctx context.Context, id string) (deletionResult, error) {
-			return deleteAtPeer(ctx, h.Peers.Members, id, q, fanout.Node)
+			return deleteAtPeer(ctx, s.cfg.Peers.Members, id, q, fanout.Node)
 		},
 		Region: func(ctx context.Context, name string) (deletionResult, error) {
-			return deleteAtPeer(ctx, h.Peers.Regions, name, q, fanout.Region)
+			return deleteAtPeer(ctx, s.cfg.Peers.Regions, name, q, fanout.Region)
 		},
 	})
 	sum := result.Self
@@ -87,70 +85,73 @@ func (h *handler) deleteInScope(ctx context.Context, q deletion) (deletionResult
 }
 
 func deleteAtPeer(
-	ctx context.Context, peers exchange.Peers, id string, q deletion, scope fanout.Scope,
+	ctx context.Context, peers exchange.Peers, id string, q Deletion, scope fanout.Scope,
 ) (deletionResult, error) {
 	q.Scope = scope
-	got, err := exchange.Send(ctx, peers, id, deletePath, q)
+	got, err := exchange.Send(ctx, peers, id, DeletePath, q)
 	if got.Failure != "" {
-		err = fmt.Errorf("%w: %s", errRejected, got.Failure)
+		err = fmt.Errorf("%w: %s", fanout.ErrRejected, got.Failure)
 	}
 	return got.Result, err
 }
 
-// deleteForPeer serves POST deletePath.
-func (h *handler) deleteForPeer(w http.ResponseWriter, r *http.Request) {
-	exchange.Serve(w, r, func(q deletion) (response deletion, err error) {
-		if response.Result, err = h.deleteInScope(r.Context(), q); err != nil {
-			response.Failure = err.Error()
-		}
-		return response, nil
-	})
+// DeleteForPeer serves a peer's request at DeletePath.
+func (s *Service) DeleteForPeer(ctx context.Context, q Deletion) Deletion {
+	got, err := s.deleteInScope(ctx, q)
+	if err != nil {
+		return Deletion{Result: got, Failure: err.Error()}
+	}
+	return Deletion{Result: got}
 }
 
 // deleteLocal deletes this node's copies. It continues after the client has left, so that no job is half deleted.
-func (h *handler) deleteLocal(ctx context.Context, q deletion) (deletionResult, error) {
+func (s *Service) deleteLocal(ctx context.Context, q Deletion) (deletionResult, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), deleteTimeout)
 	defer cancel()
-	got := deletionResult{map[job.ID]bool{}, map[job.ID]string{}, h.unrestored()}
+	got := deletionResult{map[job.ID]bool{}, map[job.ID]string{}, s.unrestored()}
 	keys := make(map[job.ID]job.Key)
 	for _, id := range q.IDs {
-		switch s, err := h.Jobs.Get(ctx, id); {
-		case errors.Is(err, store.ErrNotFound), err == nil && q.User != "" && q.User != s.Job.Request.UserID:
+		snap, err := s.cfg.Jobs.Get(ctx, id)
+		switch {
+		case errors.Is(err, store.ErrNotFound):
 		case err != nil:
 			return got, err
-		case whyKept(s) != "":
-			got.Kept[id] = whyKept(s)
-		case h.Delete == nil:
+		case q.User != "" && q.User != snap.Job.Request.UserID: // it counts as not found
+		case whyKept(snap) != "":
+			got.Kept[id] = whyKept(snap)
+		case s.cfg.Delete == nil:
 			return got, fault.New(fault.Invalid, "the store of this node cannot delete jobs")
 		default:
-			keys[id] = s.Job.Request.Key()
+			keys[id] = snap.Job.Request.Key()
 		}
 	}
-	if err := h.freeKeptKeys(ctx, q, got.Deleted); err != nil || len(keys) == 0 {
+	err := s.freeKeptKeys(ctx, q, got.Deleted)
+	if err != nil || len(keys) == 0 {
 		return got, err
 	}
-	err := h.Delete(ctx, keys)
+	err = s.cfg.Delete(ctx, keys)
 	for id := range keys {
-		if _, err := h.Jobs.Get(ctx, id); !errors.Is(err, store.ErrNotFound) {
+		if _, err := s.cfg.Jobs.Get(ctx, id); !errors.Is(err, store.ErrNotFound) {
 			got.Kept[id] = "the job has changed during its deletion; repeat the request"
 			continue
 		}
 		got.Deleted[id] = true
 	}
-	if h.Via != nil {
-		h.Via.Answers().Delete(got.Deleted)
+	if s.cfg.DeleteAnswers != nil {
+		s.cfg.DeleteAnswers(got.Deleted)
 	}
 	return got, err
 }
 
 // whyKept returns why a job cannot be deleted and what the client can do, or "" if it can be deleted.
-func whyKept(s job.Snapshot) string {
-	switch path := "POST /jobs/" + s.Job.ID.String(); {
-	case s.Job.Request.BatchLine != nil || s.Job.IsRecord():
+func whyKept(snap job.Snapshot) string {
+	path := "POST " + jobPath(snap.Job.ID, "")
+	switch {
+	case inBatch(snap.Job):
 		return "the job belongs to a batch or its file; delete that with DELETE /batches/{id} or DELETE /files/{id}"
-	case !s.State.Phase().Ended():
+	case !snap.State.Phase().Ended():
 		return "the job has not finished; wait for it, or cancel it with " + path + "/cancel"
-	case s.Webhook.Phase() == job.WebhookPending:
+	case snap.Webhook.Phase() == job.WebhookPending:
 		return "the job's webhook is pending; wait for it, or drop it with " + path + "/webhook/cancel"
 	}
 	return ""

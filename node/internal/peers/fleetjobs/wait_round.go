@@ -1,15 +1,14 @@
-package api
+package fleetjobs
 
 import (
-	"bytes"
 	"context"
 	"encoding/json/jsontext"
-	"net/http"
 	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -45,8 +44,8 @@ func (p waitPage) hasNews() bool { return len(p.Outcomes) > 0 }
 // await and close, and take returns what they have found. After a round without news, a job may have moved, so the
 // caller starts another.
 type waitRound struct {
-	h        *handler
-	r        *http.Request // its context ends with the round
+	s        *Service
+	ctx      context.Context // ends with the round
 	cancel   context.CancelFunc
 	user     string // if set, only this user's jobs exist
 	ids      []job.ID
@@ -63,11 +62,11 @@ type waitRound struct {
 	expires time.Time // when a job must be read again
 }
 
-func (h *handler) newWaitRound(r *http.Request, ids []string, user string, maxBytes int) *waitRound {
-	ctx, cancel := context.WithCancel(r.Context())
+func (s *Service) newWaitRound(ctx context.Context, ids []string, user string, maxBytes int) *waitRound {
+	ctx, cancel := context.WithCancel(ctx)
 	round := &waitRound{
-		h: h, r: r.WithContext(ctx), cancel: cancel, user: user, maxBytes: maxBytes, woken: make(chan struct{}, 1),
-		memory: bodymem.Account{Budget: h.Memory}, expires: time.Now().Add(rereadAfter),
+		s: s, ctx: ctx, cancel: cancel, user: user, maxBytes: maxBytes, woken: make(chan struct{}, 1),
+		memory: bodymem.Account{Budget: s.cfg.Memory}, expires: time.Now().Add(rereadAfter),
 	}
 	round.take()
 	for _, text := range ids {
@@ -84,7 +83,8 @@ func (h *handler) newWaitRound(r *http.Request, ids []string, user string, maxBy
 func (round *waitRound) search(scope fanout.Scope) {
 	var elsewhere []job.ID
 	for _, id := range round.ids {
-		if user, until := round.h.Watch.watch(id, round); until.After(time.Now()) {
+		user, until := round.s.cfg.Watch.watch(id, round)
+		if until.After(time.Now()) {
 			round.unfinished(id, user, until)
 		} else if !round.read(id) {
 			elsewhere = append(elsewhere, id)
@@ -105,7 +105,8 @@ func (round *waitRound) search(scope fanout.Scope) {
 		case <-done:
 			return
 		case <-grace.C:
-			if round.readChanged(); round.hasNews() {
+			round.readChanged()
+			if round.hasNews() {
 				return
 			}
 		}
@@ -117,29 +118,48 @@ func (round *waitRound) read(id job.ID) bool {
 	if round.full() {
 		return true
 	}
-	s, err := round.h.Jobs.Get(round.r.Context(), id)
+	snap, err := round.s.cfg.Jobs.Get(round.ctx, id)
 	switch {
-	case err != nil && asFault(err).Kind == fault.NotFound:
+	case is(err, fault.NotFound):
 		return false
 	case err != nil:
-		_, body := round.h.errorResponse(make(http.Header), round.r, err)
-		round.unavailable(id.String(), body.Error)
-	case !s.State.Phase().Ended():
-		round.remember(id, s.Job.Request.UserID, rereadAfter)
-	case !round.allows(s.Job.Request.UserID):
+		round.unavailable(id.String(), round.explain(err))
+	case !snap.State.Phase().Ended():
+		round.remember(id, snap.Job.Request.UserID, rereadAfter)
+	case !round.allows(snap.Job.Request.UserID):
 		round.add(id.String(), waitOutcome{})
-	case s.State.Result.KeptWhole() && s.State.Result.Length > maxInlineResult:
+	case snap.State.Result.KeptWhole() && snap.State.Result.Length > maxInlineResult:
 		round.add(id.String(), waitOutcome{TooLarge: true})
 	default:
-		w := &bufferedResponse{header: make(http.Header)}
-		complete := round.h.writeDetail(w, round.r, s, nil) == http.StatusOK && bytes.HasSuffix(w.Bytes(), []byte("\n"))
-		if complete {
-			round.add(id.String(), waitOutcome{Job: w.Bytes()})
-		} else {
-			round.add(id.String(), waitOutcome{TooLarge: true}) // the client's own read gets the error
-		}
+		round.add(id.String(), round.outcomeOf(Found{Snapshot: snap}, false))
 	}
 	return true
+}
+
+// outcomeOf returns the outcome of a finished job that has a Snapshot.
+func (round *waitRound) outcomeOf(found Found, onlyStart bool) waitOutcome {
+	doc, err := round.s.Describe(round.ctx, found, onlyStart)
+	if err != nil {
+		return waitOutcome{TooLarge: true} // the client's own read gets the error
+	}
+	defer doc.Close()
+	text, err := doc.whole()
+	if err != nil || (onlyStart && doc.truncated) {
+		return waitOutcome{TooLarge: true}
+	}
+	return waitOutcome{Job: text}
+}
+
+// explain returns the message that a client gets for a failed lookup. It logs a cause that the message omits.
+func (round *waitRound) explain(err error) string {
+	e := apiwire.AsFault(err)
+	if e.Err != nil && round.ctx.Err() == nil {
+		round.s.cfg.Failures.Raise(round.ctx, e, "route", "POST /jobs/wait")
+	}
+	if e.Kind == fault.Internal {
+		return "internal error"
+	}
+	return e.Detail
 }
 
 func (round *waitRound) allows(user string) bool { return round.user == "" || round.user == user }
@@ -147,7 +167,7 @@ func (round *waitRound) allows(user string) bool { return round.user == "" || ro
 // remember records a job that a read has found unfinished.
 func (round *waitRound) remember(id job.ID, user string, d time.Duration) {
 	until := time.Now().Add(d)
-	round.h.Watch.remember(id, round, user, until)
+	round.s.cfg.Watch.remember(id, round, user, until)
 	round.unfinished(id, user, until)
 }
 
@@ -158,7 +178,7 @@ func (round *waitRound) unfinished(id job.ID, user string, until time.Time) {
 	}
 	round.mu.Lock()
 	defer round.mu.Unlock()
-	round.expires = earliest(round.expires, until)
+	round.expireBy(until)
 }
 
 // add puts an outcome on the page, if that has room.
@@ -182,7 +202,14 @@ func (round *waitRound) unavailable(id, why string) {
 	round.mu.Lock()
 	defer round.mu.Unlock()
 	round.page.Unavailable[id] = why
-	round.expires = earliest(round.expires, time.Now().Add(pollInterval))
+	round.expireBy(time.Now().Add(pollInterval))
+}
+
+// expireBy makes the round read its jobs again by t. The caller holds mu.
+func (round *waitRound) expireBy(t time.Time) {
+	if t.Before(round.expires) {
+		round.expires = t
+	}
 }
 
 func (round *waitRound) full() bool {
@@ -219,14 +246,14 @@ func (round *waitRound) readChanged() {
 func (round *waitRound) await(deadline time.Time) {
 	if !round.hasNews() {
 		round.mu.Lock()
-		timer := time.NewTimer(time.Until(earliest(deadline, round.expires)))
+		timer := time.NewTimer(min(time.Until(deadline), time.Until(round.expires)))
 		round.mu.Unlock()
 		defer timer.Stop()
 		select {
 		case <-round.woken:
 		case <-timer.C:
-		case <-round.h.Hub.Closed():
-		case <-round.r.Context().Done():
+		case <-round.s.cfg.Hub.Closed():
+		case <-round.ctx.Done():
 		}
 	}
 	round.readChanged()
@@ -245,6 +272,6 @@ func (round *waitRound) take() waitPage {
 func (round *waitRound) close() {
 	round.cancel()
 	round.running.Wait()
-	round.h.Watch.leave(round.ids, round)
+	round.s.cfg.Watch.leave(round.ids, round)
 	round.memory.Close()
 }

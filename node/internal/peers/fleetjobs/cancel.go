@@ -1,0 +1,104 @@
+package fleetjobs
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
+	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/worker/progress"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// cancelParallelism is the number of jobs that one request cancels at a time, so that they share a disk sync.
+const cancelParallelism = 64
+
+// CancelJob cancels a job, and returns it. If a job of this node has finished in another way, CancelJob returns it with
+// a Conflict fault.
+func (s *Service) CancelJob(ctx context.Context, from Origin, id job.ID) (found Found, err error) {
+	if s.cfg.Cancel == nil {
+		return found, fault.New(fault.Invalid, "this node cannot cancel jobs")
+	}
+	call := jobCall{id: id, path: jobPath(id, "/cancel"), header: from.Header}
+	found.Reply, err = s.post(ctx, call, func() (err error) {
+		found.Snapshot, err = s.cfg.Cancel(ctx, id)
+		if err == nil && s.cfg.ConfirmCancelled != nil {
+			err = s.cfg.ConfirmCancelled(ctx, found.Snapshot.Job)
+		}
+		return err
+	})
+	return found, err
+}
+
+// Cancel cancels one page of the unfinished jobs that match a CancelFilter. If a job cannot be cancelled now, the
+// cursor leads to that job, or its rejection is the error if no other job was cancelled.
+//
+// With webhook=pending, it drops the pending webhooks of finished jobs instead.
+func (s *Service) Cancel(ctx context.Context, from Origin, f Filter) (ChangePage, error) {
+	return s.apply(ctx, change{
+		from: from, filter: f, empty: ChangePage{Cancelled: []string{}},
+		serve: s.cancelPage, method: http.MethodPost, path: "/jobs/cancel",
+	})
+}
+
+func (s *Service) cancelPage(ctx context.Context, from Origin, f Filter) (ChangePage, error) {
+	found, err := s.selectJobs(ctx, f)
+	if err != nil {
+		return ChangePage{}, err
+	}
+	drops := f.query.Webhook == job.WebhookPending
+	errs := cancelAll(found.Jobs, func(id job.ID) (err error) {
+		if drops {
+			_, err = s.DropWebhook(ctx, from, id, job.WebhookPending)
+		} else {
+			_, err = s.CancelJob(ctx, from, id)
+		}
+		return err
+	})
+	page := ChangePage{Cancelled: []string{}}
+	for i, j := range found.Jobs {
+		if errs[i] != nil {
+			continue
+		}
+		page.Cancelled = append(page.Cancelled, j.Summary.JobID)
+		if !drops && j.Summary.WebhookURL != "" {
+			page.WebhooksQueued++
+		}
+	}
+	if rejected := slices.IndexFunc(errs, func(err error) bool { return err != nil && !movedOn(err) }); rejected >= 0 {
+		if len(page.Cancelled) == 0 {
+			return ChangePage{}, errs[rejected]
+		}
+		found.Next = cursorAt(found.Jobs[rejected].ID)
+	}
+	page.PageEnd = found.end()
+	return page, nil
+}
+
+// cancelAll returns the result of cancel for each job. The parked jobs go first, because the end of the job ahead of
+// them would start them.
+func cancelAll(jobs []Selected, cancel func(job.ID) error) []error {
+	errs := make([]error, len(jobs))
+	for _, parked := range []bool{true, false} {
+		var group errgroup.Group
+		group.SetLimit(cancelParallelism)
+		for i, j := range jobs {
+			if j.parked() != parked {
+				continue
+			}
+			group.Go(func() error {
+				errs[i] = cancel(j.ID)
+				return nil
+			})
+		}
+		_ = group.Wait() // the errors are in errs
+	}
+	return errs
+}
+
+func (j Selected) parked() bool {
+	return j.Summary.Progress.Phase == progress.Waiting && j.Summary.Progress.WaitReason == waitreason.Order.String()
+}
