@@ -99,7 +99,7 @@ var endpoints = []struct {
 	}},
 	{applications, []string{
 		"GET /fleet", "GET /fleet/health", "GET /pools", "GET /regions", "GET /regions/{region}/drain", "GET /stats",
-		"GET /stats/history", "GET /targets", "GET /targets/{host}",
+		"GET /stats/history", "GET /targets", "GET /targets/{host}", "DELETE /users/{id}",
 	}},
 	// A backup needs an admin token even on a node without tokens, which its handler checks.
 	{operators, []string{
@@ -129,7 +129,7 @@ var endpoints = []struct {
 		"POST /internal/cluster/rebalance", "POST /internal/cluster/replication", "POST /internal/cluster/traffic",
 		"POST /internal/reruns/{id}/redrive",
 		"POST /internal/cluster/usage", "POST /internal/cluster/user-loads", "POST /internal/cluster/users",
-		"POST /internal/regions/users",
+		"POST /internal/regions/users", "POST /internal/users/delete",
 		"POST /internal/jobs/batch", "POST /internal/jobs/delete", "POST /internal/jobs/wait",
 		"POST /internal/regions/check", "POST /internal/regions/key", "POST /internal/regions/key-filter",
 		"POST /internal/regions/leases", "POST /internal/regions/totals",

@@ -67,6 +67,7 @@ func (n *instance) buildSteps(p *parts, port string) []func(context.Context) err
 		routes    = &routeWiring{e, &p.calls, &p.storage, &p.limits, &p.pool, &p.models, &p.jobs, &p.peers, &p.sockets, &p.intake, n.reloads}
 		batches   = &batchWiring{e, &p.batches, &p.storage, &p.models, &p.jobs, &p.peers}
 		reports   = &reportWiring{e, &p.storage, &p.transport, &p.telemetry, &p.limits, &p.jobs, &p.peers, &p.intake, &p.batches, n.reloads}
+		users     = &userWiring{e, &p.storage, &p.telemetry, &p.jobs, &p.peers, &p.sockets, &p.intake, &p.batches}
 		api       = &apiWiring{e, &p.api, &p.storage, &p.transport, &p.telemetry, &p.models, &p.jobs, n.reloads, n.embedded, &n.ports}
 	)
 	return []func(context.Context) error{
@@ -91,6 +92,7 @@ func (n *instance) buildSteps(p *parts, port string) []func(context.Context) err
 		// The census is the first to announce a shutdown.
 		peers.addCensus,
 		reports.build,
+		users.build,
 		api.build,
 		peers.startReplication,
 		jobs.recoverWork,

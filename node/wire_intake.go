@@ -20,7 +20,10 @@ import (
 )
 
 // intakeParts holds what turns requests into jobs.
-type intakeParts struct{ service *intake.Intake }
+type intakeParts struct {
+	service  *intake.Intake
+	webhooks *cancellation.Webhooks
+}
 
 type intakeWiring struct {
 	*env
@@ -38,6 +41,7 @@ func (w *intakeWiring) build(context.Context) error {
 	w.service = in
 	w.addCredentialRemoval()
 	direct, webhooks := w.newProxy(in), w.newWebhookControl(in)
+	w.webhooks = webhooks
 	w.register(feature{Name: "intake", Configure: func(c *api.Config) { c.Intake, c.Proxy, c.Webhooks = in, direct, webhooks }})
 	return nil
 }

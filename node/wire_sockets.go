@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/api/transcripts"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/erasure"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/sessions"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/load"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/sockets"
@@ -38,6 +39,7 @@ type socketParts struct {
 	// checkTranscripts sets transcriptsUntil while their store is open. It is nil if there can be none.
 	checkTranscripts func()
 	transcripts      *sockets.Store // nil without WebSockets
+	sessions         erasure.Sessions
 }
 
 // usesDisk reports whether the node may have transcripts on its disk.
@@ -98,6 +100,7 @@ func (w *socketWiring) build(context.Context) error {
 	if moves != nil {
 		w.addSessionMoves(moves, server)
 	}
+	w.sessions = erasure.Sessions{Catalog: recorded, Server: server}
 	w.addTranscriptRoutes(recorded, s.Disk != nil, server)
 	w.limits.answers = func(host, member string, since time.Time) int { return w.answersOf(server, host, member, since) }
 	w.siteSessions = w.siteSessionLimits()

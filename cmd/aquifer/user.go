@@ -12,16 +12,26 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
 
-// userCommand prints one user's timeline.
+// userCommand prints one user's timeline, or deletes the user.
 type userCommand struct {
-	ID    nonEmpty `arg:"" name:"id" help:"Id of the user."`
-	At    string   `placeholder:"TIME" help:"End with this minute in local time, such as 14:05 or '2026-01-31 14:05'."`
-	Limit int      `default:"50" placeholder:"N" help:"Maximum number of jobs and calls, up to 200 (default: ${default})."`
-	JSON  bool     `name:"json" help:"Print JSON."`
+	ID     nonEmpty `arg:"" name:"id" help:"Id of the user."`
+	At     string   `placeholder:"TIME" help:"End with this minute in local time, such as 14:05 or '2026-01-31 14:05'."`
+	Limit  int      `default:"50" placeholder:"N" help:"Maximum number of jobs and calls, up to 200 (default: ${default})."`
+	Delete bool     `help:"Cancel the user's work, and delete the user's jobs, files, batches and sessions in the whole fleet."`
+	Host   nonEmpty `placeholder:"HOST" help:"With --delete, keep the sessions at a site's other hosts, and the jobs that write to them."`
+	JSON   bool     `name:"json" help:"Print JSON."`
 	nodeFlags
 }
 
 func (c *userCommand) Run(p *process, node *client.Client) error {
+	switch {
+	case c.Delete && c.At != "":
+		return fail(exitUsage, "--at must be absent with --delete, which deletes everything of the user")
+	case c.Delete:
+		return c.delete(p, node)
+	case c.Host != "":
+		return fail(exitUsage, "--host requires --delete")
+	}
 	var before time.Time
 	if c.At != "" {
 		text := c.At
@@ -93,7 +103,10 @@ func (*userCommand) examples() string {
 	return `Examples:
   aquifer user ada
   aquifer user ada --at 14:05
+  aquifer user ada --delete
 
 Any node reports for the whole fleet. The command needs an admin token, or that user's token.
+--delete needs an API token or an admin token. It cannot be undone, and is safe to repeat.
+It exits with 5 if a node that it has not reached may still run the user's jobs.
 `
 }

@@ -24,6 +24,13 @@ def test_finished_jobs_are_deleted(client: aquifer.Client, job: aquifer.Submissi
     assert client.delete_jobs(user_id=job["user_id"], limit=1) == ids[:0:-1]
 
 
+def test_user_is_deleted(client: aquifer.Client, job: aquifer.Submission) -> None:
+    job["user_id"] += "/a.b"
+    client.submit(**job)
+    assert client.delete_user(job["user_id"])["removed"]["jobs"] == 1
+    assert list(client.list_jobs(user_id=job["user_id"])) == []
+
+
 def test_unset_filter_value_is_rejected(client: aquifer.Client, job: aquifer.Submission) -> None:
     unset: Any = None
     with pytest.raises(aquifer.APIError, match="key_prefix must not be empty"):

@@ -1,6 +1,6 @@
 import { Backoff } from "./backoff.ts";
 import { AquiferError, checkStatus, SkippedNodesError } from "./error.ts";
-import type { HeaderChanges, Job, JobEvent, JobFilter, Outcome, Receipt, Submission } from "./job.ts";
+import type { HeaderChanges, Job, JobEvent, JobFilter, Outcome, Receipt, Submission, UserDeletion } from "./job.ts";
 import { type MapOptions, Mapper } from "./map.ts";
 import { OwnerCache } from "./owners.ts";
 import { persist, resumable } from "./resume.ts";
@@ -151,6 +151,21 @@ export class Client {
     const ids: string[] = [];
     for await (const page of this.#pages("DELETE", "/jobs", filter, options)) ids.push(...(page.deleted ?? []));
     return ids;
+  }
+
+  /**
+   * Cancels a user's work, and deletes the user's jobs, files, batches and sessions in the whole fleet.
+   *
+   * It is safe to repeat. A `SkippedNodesError` means that the user's jobs may still run on some nodes.
+   */
+  async deleteUser(userId: string, options: CallOptions & { host?: string } = {}): Promise<UserDeletion> {
+    // A URL parser resolves dot segments, even escaped ones.
+    if (/^\.{0,2}$/.test(userId ?? "")) throw new TypeError(`userId must be an ID, got ${JSON.stringify(userId)}`);
+    const query = options.host === undefined ? "" : `?${new URLSearchParams({ host: options.host })}`;
+    const response = await this.#send("DELETE", `/users/${encodeURIComponent(userId)}${query}`, options);
+    const done: UserDeletion & Pick<Page, "skipped_nodes"> & { may_still_run?: boolean } = await response.json();
+    if (done.may_still_run) throw new SkippedNodesError(new Map(done.skipped_nodes?.map((n) => [n.node_id, n.error])));
+    return done;
   }
 
   /**

@@ -230,3 +230,12 @@ interface EventData {
 export type JobEvent = {
   [Name in keyof EventData]: { id: string; event: Name; data: EventData[Name] };
 }[keyof EventData];
+
+/** What the deletion of a user has removed. */
+export interface UserDeletion {
+  user_id: string;
+  /** The counts by kind, such as `jobs` and `sessions`. */
+  removed: Record<string, number>;
+  /** Set if the deletion is stored for stopped nodes. */
+  operation_id?: string;
+}

@@ -36,6 +36,13 @@ test("finished jobs are deleted", async () => {
   assert.deepEqual(await client.deleteJobs({ user_id, limit: 1 }), others);
 });
 
+test("a user is deleted", async () => {
+  const user_id = `${randomUUID()}/a`;
+  await client.submit(endpoint().job({ user_id, delay_ms: 60_000 }));
+  assert.equal((await client.deleteUser(user_id)).removed.jobs, 1);
+  await assert.rejects(client.deleteUser(".."), TypeError);
+});
+
 test("a redrive replaces a header", async () => {
   const target = endpoint();
   const user_id = randomUUID();

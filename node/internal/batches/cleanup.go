@@ -22,13 +22,18 @@ func (s *Service) markDeleted(ctx context.Context, o *object, id string) error {
 	if err := s.Records.put(ctx, o.tombstone(id)); err != nil {
 		return s.storeFault(err)
 	}
+	s.announceDeletion(ctx)
+	return nil
+}
+
+// announceDeletion has all nodes look for new tombstones.
+func (s *Service) announceDeletion(ctx context.Context) {
 	s.usage.expire()
 	chans.Notify(s.cleanupDue)
 	_ = s.onPeers(func(ask asker) error { // a peer that misses this finds the tombstone at its next cleanup
 		_, err := ask(ctx, query{CleanUp: true})
 		return err
 	})
-	return nil
 }
 
 // cleanUpUntilDone deletes data when it is due, until ctx ends.

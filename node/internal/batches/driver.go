@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
@@ -33,6 +34,8 @@ type driver struct {
 	done     chan struct{}      // closed when the goroutine has ended
 	reviewed chan struct{}      // receives a value after each review
 	rejoined bool               // the header has entered the store again; guarded by Service.mu
+	// abandoned makes a cancellation end the batch at once, without a result for each line.
+	abandoned atomic.Bool
 
 	mu       sync.Mutex // guards finished
 	finished []int      // lines whose jobs have ended on this node
@@ -127,6 +130,11 @@ func (d *driver) work(ctx context.Context, ticks <-chan time.Time) error {
 			tick = false
 		case handled := <-d.cancels:
 			d.CancellingAt, tick = cmp.Or(d.CancellingAt, time.Now().UnixMilli()), true
+			if d.abandoned.Load() {
+				err := d.abandon(ctx)
+				close(handled)
+				return err
+			}
 			err := cmp.Or(d.save(ctx), d.service.Records.Sync(ctx))
 			close(handled)
 			if err != nil {

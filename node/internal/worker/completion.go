@@ -84,6 +84,7 @@ type Ending struct {
 	EndingConfig
 	storeRetry *retry.Retrier // retries failed store operations
 	waits      sync.WaitGroup // pending stream confirmations
+	muted      mutedJobs
 }
 
 // storeBackoff caps the delay between two tries of a failing store operation.
@@ -150,6 +151,9 @@ func (e *Ending) End(ctx context.Context, f Final) error {
 	entry, err := e.finish(ctx, store.Finish{Job: f.Job, Next: next, Payload: f.Payload})
 	if err != nil {
 		return err
+	}
+	if e.muted.take(f.Job.ID) {
+		f.SkipWebhook = true
 	}
 	s := &job.Snapshot{Job: f.Job, State: next, Webhook: job.Webhook{State: job.WebhookPending, Order: entry.Order}}
 	settle = func() { place.Push(entry, s) }

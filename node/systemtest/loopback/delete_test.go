@@ -91,3 +91,18 @@ func TestDeletionNamesAStoppedNodeWhoseCopiesAreInValkey(t *testing.T) {
 	b := w.node("b", environ...)
 	until(t, `"node_id":"a"`, func() string { return b.do(http.MethodDelete, "/jobs?all=true", "").body })
 }
+
+func TestDeletingAUserLeavesNothingInValkey(t *testing.T) {
+	t.Parallel()
+	w := newValkeyFixture(t)
+	n := w.node("a", replicates()...)
+	w.finish(n, "u")
+	delayed := `{"user_id":"u","idempotent_key":"later","method":"POST","url":%q,"delay_ms":3600000,"webhook_url":"session:chat?user_id=u"}`
+	n.do(http.MethodPost, "/jobs", fmt.Sprintf(delayed, w.target.URL))
+	if got := n.do(http.MethodDelete, "/users/u", ""); !strings.Contains(got.body, `"jobs":2,`) || strings.Contains(got.body, "skipped") {
+		t.Fatalf("got %d %s", got.code, got.body)
+	}
+	w.wantNoTraceOfJobs()
+	n.stop()
+	w.wantNoTraceOfJobs()
+}

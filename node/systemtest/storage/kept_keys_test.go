@@ -105,3 +105,18 @@ func TestKeptKeyHoldsInAClusterWhileItsNodeRestarts(t *testing.T) {
 		}
 	}, smallStore)
 }
+
+func TestDeletingAUserFreesTheKeptKeys(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		ada, bob := s.Submission(fixture.User("ada")), s.Submission(fixture.User("bob"))
+		s.Settled(submit(t, s.Node, ada).JobID)
+		displace(s, s.Node, "other", s.Settled(submit(t, s.Node, bob).JobID).JobID)
+		if done, err := s.Node.Client().DeleteUser(t.Context(), "ada", ""); err != nil || done.Removed.IdempotencyKeys != 1 {
+			t.Errorf("got %+v, %v", done, err)
+		}
+		again := submit(t, s.Node, ada)
+		if s.Settled(again.JobID); again.Duplicate || !submit(t, s.Node, bob).JobGone {
+			t.Error("only Ada's idempotency key must be free")
+		}
+	}, smallStore)
+}

@@ -17,6 +17,7 @@ from ._schema import (
     SessionMessage,
     SessionName,
     Submission,
+    UserDeletion,
     Waiting,
     WebhookStatus,
 )
@@ -56,6 +57,7 @@ __all__ = [
     "SessionOptions",
     "SkippedNodesError",
     "Submission",
+    "UserDeletion",
     "Waiting",
     "WebhookStatus",
     "run",

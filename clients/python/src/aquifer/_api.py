@@ -10,11 +10,21 @@ from urllib.parse import quote
 
 import httpx2
 
-from ._errors import APIError, json_object, response_error
+from ._errors import APIError, SkippedNodesError, json_object, response_error
 from ._events import EventSource
 from ._pages import Pages
 from ._response import BodySource
-from ._schema import Appended, Durability, Job, JobFilter, Receipt, SessionMessage, SessionName, Submission
+from ._schema import (
+    Appended,
+    Durability,
+    Job,
+    JobFilter,
+    Receipt,
+    SessionMessage,
+    SessionName,
+    Submission,
+    UserDeletion,
+)
 from ._steps import WAITS
 
 # The node writes to an event stream every 15 s.
@@ -83,6 +93,15 @@ class API:
     def delete_jobs(self, where: JobFilter, every_job: bool) -> Pages[str]:
         params = {**where, "all": "true"} if every_job else where
         return Pages(self._filtered("DELETE", "/jobs", params), "deleted", self.patience)
+
+    def delete_user(self, user_id: str, host: str | None) -> httpx2.Request:
+        if not user_id:
+            raise ValueError("user_id must not be empty")
+        name = quote(user_id, safe="").replace(".", "%2E")  # a dot segment would name another path
+        params = {} if host is None else {"host": host}
+        request = self._http.build_request("DELETE", f"{self._base}/users/{name}", params=params, headers=self._headers)
+        request.extensions["timeout"]["read"] = None  # a user may have many jobs
+        return request
 
     def redrive_jobs(self, where: JobFilter, headers: Headers, webhook_headers: Headers, again: bool) -> Pages[Receipt]:
         params = {**where, "again": "true"} if again else where
@@ -157,6 +176,13 @@ def decode_receipt(response: httpx2.Response) -> Receipt:
 
 def decode_appended(response: httpx2.Response) -> Appended:
     return cast(Appended, decode(response, "stream_id"))
+
+
+def decode_user_deletion(response: httpx2.Response) -> UserDeletion:
+    done = decode(response, "removed")
+    if done.get("may_still_run"):
+        raise SkippedNodesError({node["node_id"]: node["error"] for node in done["skipped_nodes"]})
+    return cast(UserDeletion, done)
 
 
 def decode_job(response: httpx2.Response) -> Job:

@@ -17,6 +17,7 @@ from ._api import (
     decode_batch,
     decode_job,
     decode_receipt,
+    decode_user_deletion,
 )
 from ._errors import APIError
 from ._events import Event
@@ -27,7 +28,17 @@ from ._owners import OwnerCache
 from ._pages import apaginate, paginate
 from ._response import AsyncJobResponse, JobResponse
 from ._retry import DEFAULT_PATIENCE
-from ._schema import Appended, Durability, Job, JobFilter, Receipt, SessionMessage, SessionName, Submission
+from ._schema import (
+    Appended,
+    Durability,
+    Job,
+    JobFilter,
+    Receipt,
+    SessionMessage,
+    SessionName,
+    Submission,
+    UserDeletion,
+)
 from ._steps import AsyncSender, Sender
 from ._wait import Park, Waits
 
@@ -106,6 +117,13 @@ class Client:
     def delete_jobs(self, *, all: bool = False, **where: Unpack[JobFilter]) -> list[str]:
         """Delete the finished jobs that match a filter, and return their IDs. An empty filter needs all=True."""
         return list(paginate(self._sender, self._api.delete_jobs(where, all)))
+
+    def delete_user(self, user_id: str, *, host: str | None = None) -> UserDeletion:
+        """Cancel a user's work, and delete the user's jobs, files, batches and sessions in the whole fleet.
+
+        It is safe to repeat. SkippedNodesError means that the user's jobs may still run on some nodes.
+        """
+        return decode_user_deletion(self._sender.send(self._api.delete_user(user_id, host)))
 
     def redrive_jobs(
         self,
@@ -265,6 +283,10 @@ class AsyncClient:
     async def delete_jobs(self, *, all: bool = False, **where: Unpack[JobFilter]) -> list[str]:
         """See Client.delete_jobs."""
         return [job_id async for job_id in apaginate(self._sender, self._api.delete_jobs(where, all))]
+
+    async def delete_user(self, user_id: str, *, host: str | None = None) -> UserDeletion:
+        """See Client.delete_user."""
+        return decode_user_deletion(await self._sender.send(self._api.delete_user(user_id, host)))
 
     async def redrive_jobs(
         self,

@@ -190,3 +190,11 @@ class Appended(TypedDict):
 
     stream_id: str
     duplicate: NotRequired[bool]
+
+
+class UserDeletion(TypedDict):
+    """What the deletion of a user has removed, by kind. operation_id is set if it is stored for stopped nodes."""
+
+    user_id: str
+    removed: dict[str, int]
+    operation_id: NotRequired[str]

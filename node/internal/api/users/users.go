@@ -1,4 +1,5 @@
 // Package users serves GET /users: each user's unfinished calls, tokens and limits on each route, for the whole cluster.
+// It also serves DELETE /users/{id}.
 package users
 
 import (

@@ -66,3 +66,29 @@ func TestUsageOutlastsAKeyRotation(t *testing.T) {
 		r.Close()
 	}
 }
+
+func TestDeletedUserLosesTheNameInValkey(t *testing.T) {
+	w, now, logger := newWorld(t), time.Now(), slog.New(slog.DiscardHandler)
+	r, err := replication.New(replication.Config{Target: link.Target{URL: w.URL()}, Group: "default", Keys: []string{"secret"}, Logger: logger})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	onEmptyDisk := func() *usage.Ledger {
+		l, _ := usage.Open(t.Context(), nil, logger, now) // it has no store that could fail
+		return l
+	}
+	writer, reader := onEmptyDisk(), onEmptyDisk()
+	writer.Add(usage.Key{User: "ada", Route: "llm"}, usage.Counts{InputTokens: 5}, now)
+	writer.Add(usage.Key{User: "bob", Route: "llm"}, usage.Counts{InputTokens: 7}, now)
+	written := writer.CompareCopies(t.Context(), r, now)
+	_, renamed := onEmptyDisk().Anonymize(t.Context(), "ada", func(int64) bool { return true }, r)
+	if err := errors.Join(written, renamed, reader.CompareCopies(t.Context(), r, now)); err != nil {
+		t.Fatal(err)
+	}
+	for user, want := range map[string]int64{"ada": 0, usage.Deleted: 5, "bob": 7} {
+		if got := reader.TokensToday("llm", user, now); got != want {
+			t.Errorf("%s has %d tokens, want %d", user, got, want)
+		}
+	}
+}

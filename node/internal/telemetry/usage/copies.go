@@ -132,7 +132,7 @@ func (l *Ledger) writeCopies(ctx context.Context, copies Copies, from Day, now t
 	from = max(from, l.firstKept(now))
 	copied, err := copies.UsageVersions(ctx, from, DayOf(now))
 	for day, mine := range l.vectors(from) {
-		ttl := time.Duration(day-l.firstKept(now)+1) * 24 * time.Hour
+		ttl := l.ttlOf(day, now)
 		for writer, version := range mine {
 			if after := copied[day][writer]; err == nil && version > after {
 				err = l.writeRows(ctx, copies, Write{Day: day, Writer: writer, After: after, TTL: ttl})
@@ -140,6 +140,10 @@ func (l *Ledger) writeCopies(ctx context.Context, copies Copies, from Day, now t
 		}
 	}
 	return copied, err
+}
+
+func (l *Ledger) ttlOf(day Day, now time.Time) time.Duration {
+	return time.Duration(day-l.firstKept(now)+1) * 24 * time.Hour
 }
 
 // writeRows completes w with the rows after w.After, and writes them.

@@ -9,4 +9,6 @@
 //
 // A call changes only memory. The changed rows go to the store every two seconds (storage.go), and to the other members and regions
 // every second (peers.go). With replication they also go to Valkey (copies.go).
+//
+// The rows of a deleted user stay, without the name (deleted_users.go).
 package usage

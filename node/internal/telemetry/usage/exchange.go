@@ -11,7 +11,7 @@ const (
 	// maxDeltaBytes keeps a message well below the 1 MiB that a node reads of a peer's response.
 	maxDeltaBytes = 384 << 10
 	// rowBytes is the most that a row and its writer take in a message, besides the names.
-	rowBytes = 170
+	rowBytes = 180
 )
 
 // message is a request or a response of an exchange, after which two nodes have the same rows.
@@ -112,6 +112,15 @@ func (l *Ledger) merge(deltas []delta) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, d := range deltas {
+		for i := range d.Rows {
+			r := &d.Rows[i]
+			switch {
+			case r.isMark():
+				l.noteMark(r)
+			case l.marks.covers(d.Day, r):
+				r.Key.User = Deleted
+			}
+		}
 		l.tableOf(d.Day).merge(d)
 	}
 }

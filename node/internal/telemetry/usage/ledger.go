@@ -31,19 +31,23 @@ type Ledger struct {
 
 	mu    sync.Mutex // guards the fields below and every table
 	days  map[Day]*table
-	added uint64 // the number of calls of Add
+	added uint64 // the number of calls of Add and publishMark
+	// unapplied holds those of the marks that the rows or the store may not reflect yet.
+	marks, unapplied marks
+	hidden           []string // the users who are being deleted
 }
 
 // Open reads the version vectors and today's rows from s, which may be nil.
 func Open(ctx context.Context, s store.KeyValues, logger *slog.Logger, now time.Time) (*Ledger, error) {
 	l := &Ledger{
 		Days: retentionDays, HasLimit: func(Key, bool) bool { return false }, store: s, days: map[Day]*table{},
+		marks: marks{}, unapplied: marks{},
 		corrupt: ratelog.NewAlarm(logger, "usage record is unreadable"), failed: ratelog.NewAlarm(logger, "usage not saved; it stays in memory"),
 	}
 	if s == nil {
 		return l, nil
 	}
-	if err := l.load(ctx, DayOf(now)); err != nil {
+	if err := cmp.Or(l.loadMarks(ctx), l.load(ctx, DayOf(now))); err != nil {
 		return nil, err
 	}
 	return l, nil
@@ -57,7 +61,10 @@ func (l *Ledger) Add(key Key, c Counts, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.added++
-	l.tableOf(DayOf(now)).add(key, c, l.HasLimit)
+	if slices.Contains(l.hidden, key.User) {
+		key.User = Deleted
+	}
+	l.tableOf(DayOf(now)).add(key, c, now, l.HasLimit)
 }
 
 // TokensToday returns the input and output tokens of a user's finished attempts on a route. It reads only memory, and has the tokens
@@ -100,7 +107,8 @@ func ownKey(r *row) Key { return r.Key }
 func (l *Ledger) totalsBy(ctx context.Context, day Day, filter Key, keyOf func(*row) Key) ([]Total, error) {
 	matches := func(value, wanted string) bool { return wanted == "" || value == storable(wanted) }
 	rows, err := l.rowsOf(ctx, day, func(r *row) bool {
-		return matches(r.Key.User, filter.User) && matches(r.Key.Route, filter.Route) && matches(r.Key.Model, filter.Model)
+		return !r.isMark() &&
+			matches(r.Key.User, filter.User) && matches(r.Key.Route, filter.Route) && matches(r.Key.Model, filter.Model)
 	})
 	sums := make(map[Key]Total)
 	for _, r := range rows {

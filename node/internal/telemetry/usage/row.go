@@ -78,6 +78,8 @@ type row struct {
 	Version uint64 `cbor:"2,keyasint"` // the writer's change that last touched the row
 	Key     Key    `cbor:"3,keyasint"`
 	Counts  Counts `cbor:"4,keyasint"`
+	// CreatedAt is in Unix ms. v0.13.0 leaves it out.
+	CreatedAt int64 `cbor:"5,keyasint,omitempty"`
 }
 
 type rowID struct {

@@ -22,15 +22,20 @@ const (
 	maxUnsavedHistory = 10_000
 )
 
-// The store has two kinds of record, both in CBOR. Every later release must read them.
+// The store has three kinds of record, all in CBOR. Every later release must read them.
 //
 //	uv/DAY                  the day's vector
 //	ur/DAY/WRITER/CREATED   a row, with its ID in hexadecimal
+//	ud/HASH                 the time at which a user was deleted
 const vectorPrefix = "uv/"
 
 func vectorKey(day Day) []byte { return []byte(vectorPrefix + day.String()) }
 
 func rowPrefix(day Day) string { return "ur/" + day.String() + "/" }
+
+func rowKey(day Day, id rowID) []byte {
+	return fmt.Appendf(nil, "%s%x/%x", rowPrefix(day), id.Writer, id.Created)
+}
 
 // read returns all records with a prefix.
 func (l *Ledger) read(ctx context.Context, prefix string) ([]store.Pair, error) {
@@ -88,6 +93,9 @@ func (l *Ledger) readRows(ctx context.Context, day Day) ([]*row, error) {
 // Run saves the ledger regularly until ctx ends. After an error, as on a full disk, the next save includes the same rows.
 func (l *Ledger) Run(ctx context.Context) error {
 	for ctxtime.Sleep(ctx, saveInterval) {
+		if _, err := l.applyMarks(ctx, nil); err != nil && ctx.Err() == nil {
+			l.failed.Raise(ctx, err)
+		}
 		l.SaveBy(ctx, time.Now().Add(saveInterval))
 	}
 	return nil
@@ -172,10 +180,8 @@ func (l *Ledger) sweep(now time.Time) (changed []unsavedDay, expired []Day) {
 
 func (l *Ledger) write(ctx context.Context, c unsavedDay) error {
 	records := []store.Pair{{Key: vectorKey(c.day), Value: encode(c.versions)}}
-	prefix := rowPrefix(c.day)
 	for _, r := range c.rows {
-		key := fmt.Appendf(nil, "%s%x/%x", prefix, r.ID.Writer, r.ID.Created)
-		records = append(records, store.Pair{Key: key, Value: encode(r)})
+		records = append(records, store.Pair{Key: rowKey(c.day, r.ID), Value: encode(r)})
 	}
 	if err := l.store.WritePairs(ctx, records); err != nil {
 		return err

@@ -3,6 +3,7 @@ package usage
 import (
 	"math/rand/v2"
 	"strings"
+	"time"
 )
 
 // Other stands for the models or users that a day has no more rows for.
@@ -44,11 +45,11 @@ func newTable(stored vector) *table {
 }
 
 // add counts calls of this node.
-func (t *table) add(key Key, c Counts, hasLimit func(Key, bool) bool) {
+func (t *table) add(key Key, c Counts, now time.Time, hasLimit func(Key, bool) bool) {
 	t.versions[t.writer]++
 	r := t.own[key]
 	if r == nil {
-		r = t.rowFor(t.bounded(key, hasLimit(key, c.Tokens() > 0)))
+		r = t.rowFor(t.bounded(key, hasLimit(key, c.Tokens() > 0)), now)
 	}
 	r.Version = t.versions[t.writer]
 	r.Counts.add(c)
@@ -71,12 +72,12 @@ func (t *table) bounded(key Key, hasLimit bool) Key {
 }
 
 // rowFor returns the table's own row for a key, and adds it if there is none.
-func (t *table) rowFor(key Key) *row {
+func (t *table) rowFor(key Key, now time.Time) *row {
 	if r := t.own[key]; r != nil {
 		return r
 	}
 	key = Key{strings.Clone(key.User), strings.Clone(key.Route), strings.Clone(key.Model)} // they may point into a request
-	r := &row{ID: rowID{t.writer, t.versions[t.writer]}, Key: key}
+	r := &row{ID: rowID{t.writer, t.versions[t.writer]}, Key: key, CreatedAt: now.UnixMilli()}
 	t.own[key], t.rows[r.ID] = r, r
 	t.totalOf(key).ownRows++
 	return r
@@ -94,11 +95,10 @@ func (t *table) totalOf(key Key) *userTotal {
 
 // put adds or replaces a row of another writer.
 func (t *table) put(r *row) {
-	total := t.totalOf(r.Key)
 	if old := t.rows[r.ID]; old != nil {
-		total.tokens -= old.Counts.Tokens()
+		t.totalOf(old.Key).tokens -= old.Counts.Tokens() // the row may have lost its name since
 	}
-	total.tokens += r.Counts.Tokens()
+	t.totalOf(r.Key).tokens += r.Counts.Tokens()
 	t.rows[r.ID] = r
 }
 

@@ -39,6 +39,10 @@ export const post = (path, body) => request("POST", path, JSON.stringify(body));
 export const put = (path, body) => request("PUT", path, JSON.stringify(body));
 export const remove = (path) => request("DELETE", path);
 
+/** Deletes a user from the whole fleet, which may take minutes. */
+export const removeUser = (id, host) =>
+  request("DELETE", `users/${encodeURIComponent(id)}${query({ host })}`, undefined, "json", changeTimeoutMS);
+
 /** Changes one page of the jobs that match a filter. */
 export const postPage = (path, filter, body) =>
   request("POST", path + query(filter), JSON.stringify(body), "json", changeTimeoutMS);

@@ -41,7 +41,7 @@ components:
         estimated_calls, streams, first_token_seconds, backend_seconds]
       properties:
         day: {type: string, description: The date in UTC on which the calls ended.}
-        user_id: {type: string, description: "`(visitors)` stands for those who are known only by their address, and `(other)` for users beyond a day's rows."}
+        user_id: {type: string, description: "`(visitors)` stands for those who are known only by their address, `(deleted)` for deleted users, and `(other)` for users beyond a day's rows."}
         route: {type: string}
         model: {type: string, description: Empty for calls that name no model.}
         calls: {type: integer, format: int64}

@@ -38,8 +38,65 @@ paths:
               schema: {$ref: "#/components/schemas/UserTimeline"}
         "400": {$ref: "#/components/responses/Invalid"}
         default: {$ref: "#/components/responses/Error"}
+  /users/{id}:
+    delete:
+      operationId: deleteUser
+      tags: [proxy]
+      summary: Delete a user from the whole fleet
+      description: >-
+        Cancels the user's jobs and batches, drops the user's webhooks, and deletes the user's jobs, idempotency keys, files, batches and sessions.
+        The usage stays under the name `(deleted)`, and jobs with the `idempotency_scope` `shared` stay too. A repeat is harmless, and the deletion
+        continues if the client leaves. It requires an API token or an admin token.
+      parameters:
+        - {name: id, in: path, required: true, schema: {type: string, minLength: 1}, description: The user's ID.}
+        - name: host
+          in: query
+          schema: {type: string, minLength: 1}
+          description: >-
+            Required if the user's ID has sessions at several hosts of a route. The sessions at other hosts stay, and so do the jobs that write to them.
+            Everything that names no host is deleted.
+      responses:
+        "200":
+          description: What the nodes have removed. If `may_still_run` is set, the deletion has not finished.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/UserDeletion"}
+        "400": {$ref: "#/components/responses/Invalid"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        default: {$ref: "#/components/responses/Error"}
 components:
   schemas:
+    UserDeletion:
+      type: object
+      required: [user_id, removed]
+      properties:
+        user_id: {type: string}
+        removed:
+          type: object
+          required: [jobs, cancelled_jobs, webhooks, idempotency_keys, batches, files, sessions, usage_rows]
+          properties:
+            jobs: {type: integer, description: Includes calls and the lines of batches. Each node counts its own copy of a job.}
+            cancelled_jobs: {type: integer, description: Those of the jobs that were unfinished.}
+            webhooks: {type: integer, description: "The webhooks that were pending, or belonged to unfinished jobs."}
+            idempotency_keys: {type: integer, description: The idempotency keys that had outlasted their jobs.}
+            batches: {type: integer}
+            files: {type: integer, description: Input files. The result files go with their batches.}
+            sessions: {type: integer}
+            usage_rows: {type: integer, description: The rows that have lost the user's name. Each node counts its own copies.}
+        skipped_nodes:
+          type: array
+          description: The nodes and regions at which the deletion has not finished.
+          items:
+            type: object
+            required: [node_id, error]
+            properties:
+              node_id: {type: string, description: "A node's ID, or the word `region` and its name."}
+              error: {type: string}
+              away: {type: boolean, description: "The node has left its cluster, or the region is silent."}
+              stopped: {type: boolean, description: It is known not to run.}
+        operation_id: {type: string, description: Present if the deletion is stored for the skipped nodes.}
+        may_still_run: {type: boolean, description: "Present if nodes were skipped, unless all of them are stopped and the deletion is stored."}
     UserTimeline:
       type: object
       required: [user_id, entries, usage, routes, missing]

@@ -1,6 +1,7 @@
 // The page of one user: jobs, calls and sessions in the order of time, with usage and limits, for the whole fleet.
 
-import { get } from "../api.js";
+import { openDialog } from "../actions.js";
+import { get, removeUser } from "../api.js";
 import { actions, badge, card, code, empty, field, filters, heading, link, muted, note, notice, table } from "../components.js";
 import { h } from "../dom.js";
 import { count, elapsed, plural, time, visible } from "../format.js";
@@ -32,7 +33,8 @@ export function view(data, { parameters }) {
   const footer = (parameters.cursor || cursor) && actions(parameters.cursor && pageLink("Newest"), cursor && pageLink("Older", cursor));
   return [
     heading(`User ${visible(id ?? "")}`, !error && `Jobs, calls and sessions in all regions, as of ${time(data.loadedAt)}.`,
-      h("button", { onclick: reload }, "Refresh")),
+      h("button", { onclick: reload }, "Refresh"),
+      !error && h("button", { class: "danger", onclick: () => confirmDelete(id) }, "Delete user")),
     missing?.length > 0 && notice("warn", "This page is incomplete.", missing.join(" ")),
     filters("user", field("User ID", { name: "user_id", value: id }),
       field("Up to", { name: "at", type: "datetime-local", value: parameters.at })),
@@ -45,6 +47,27 @@ export function view(data, { parameters }) {
         table(usageColumns, usage.toReversed(), (u) => `${u.day} ${u.route} ${u.model}`)),
     ],
   ];
+}
+
+function confirmDelete(id) {
+  openDialog({
+    title: `Delete the user ${visible(id)}?`,
+    text: "All regions cancel this user's jobs and batches, drop the pending webhooks, and delete the jobs, results, idempotency keys, " +
+      "files, batches and sessions for good. The usage stays in the totals without the name, and shared jobs stay.",
+    fields: field("Host, if several hosts of a site have this user ID", { name: "host" }),
+    submit: "Delete the user",
+    danger: true,
+    action: ({ host }) => removeUser(id, host.trim()).then(describeDeletion),
+  });
+}
+
+function describeDeletion({ removed, skipped_nodes: skipped = [], operation_id: operation, may_still_run: mayRun }) {
+  const summary = `Deleted ${plural(removed.jobs, "job")}, ${plural(removed.sessions, "session")}, ${plural(removed.files, "file")} and ` +
+    `${count(removed.batches)} ${removed.batches === 1 ? "batch" : "batches"}, and dropped ${plural(removed.webhooks, "webhook")}.`;
+  const problems = skipped.map((n) => `it has not finished at ${n.node_id} (${n.error})`);
+  if (mayRun) problems.push("the user's jobs may still run there");
+  if (skipped.length > 0) problems.push(operation ? "the deletion is stored for their return" : "repeat the deletion later");
+  return { summary, warnings: problems.map((text) => ({ text })) };
 }
 
 const ofJob = (cell) => ({ job }) => (job ? cell(job) : muted("–"));
