@@ -128,6 +128,7 @@ var endpoints = []struct {
 		"POST /internal/cluster/object-owners", "POST /internal/cluster/pauses", "POST /internal/cluster/reach",
 		"POST /internal/cluster/rebalance", "POST /internal/cluster/replication", "POST /internal/cluster/traffic",
 		"POST /internal/reruns/{id}/redrive",
+		"POST /internal/cluster/paused", "POST /internal/regions/paused", "POST /internal/targets/confirm",
 		"POST /internal/cluster/usage", "POST /internal/cluster/user-loads", "POST /internal/cluster/users",
 		"POST /internal/regions/users", "POST /internal/users/delete",
 		"POST /internal/jobs/batch", "POST /internal/jobs/delete", "POST /internal/jobs/wait",

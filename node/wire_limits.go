@@ -93,7 +93,10 @@ func (w *limitWiring) connect(ctx context.Context) error {
 
 // addBackendPauses registers the pauses of backends, routes and hosts.
 func (w *limitWiring) addBackendPauses(ctx context.Context) error {
-	cfg := pauses.Config{Pools: w.pool.registry, Hosts: w.jobs.targets, Store: w.storage.store, Logger: w.deps.Logger}
+	cfg := pauses.Config{
+		Pools: w.pool.registry, Hosts: w.jobs.targets, Table: w.peers.state, Logger: w.deps.Logger,
+		Store: w.storage.store, TableInMemory: w.storage.pairs == nil,
+	}
 	cfg.Released = func() { w.jobs.queue.Reconfigure(nil) }
 	cfg.Answers = func(pool, member string, since time.Time) int { return w.answers(job.PoolHost(pool), member, since) }
 	w.jobs.targets.Answers = func(host string, since time.Time) int { return w.answers(host, "", since) }
@@ -110,7 +113,6 @@ func (w *limitWiring) addBackendPauses(ctx context.Context) error {
 	}
 	if w.peers.cluster != nil {
 		cfg.Peers, cfg.Refuses = w.peers.cluster, w.peers.census.Refuses
-		cfg.Unlisted = func() bool { return w.storage.replicator != nil && len(w.storage.replicator.Strangers()) > 0 }
 	}
 	if w.peers.regions != nil {
 		cfg.Regions, cfg.Region = exchange.Regions{Router: w.peers.regions}, w.cfg.Regions.Self
@@ -128,18 +130,10 @@ func (w *limitWiring) addBackendPauses(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	f := feature{Name: "backend pauses", Configure: func(c *api.Config) { c.Pauses = service }, Run: service.Run}
-	if w.peers.cluster != nil {
-		f.Routes = peerRoute(pauses.Path, service)
-	}
-	if w.peers.regions != nil {
-		f.Routes = append(f.Routes, peerRoute(pauses.RegionPath, http.HandlerFunc(service.ServeRegion))...)
-	}
-	if !service.Alone() {
-		f.Routes = append(f.Routes, peerRoute(pauses.BroadcastPath, http.HandlerFunc(service.ServeBroadcast))...)
-	}
 	w.pauses = service
-	w.register(f)
+	w.register(feature{
+		Name: "backend pauses", Configure: func(c *api.Config) { c.Pauses = service }, Run: service.Run, Routes: service.Routes(),
+	})
 	return nil
 }
 

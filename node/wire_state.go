@@ -13,6 +13,7 @@ import (
 func (w *peerWiring) openState(ctx context.Context) (err error) {
 	c := fleetstate.Config{
 		Self: fleetstate.NodeName{ID: w.cfg.memberID()}, Store: w.storage.pairs, Logger: w.deps.Logger,
+		Sync:     w.storage.local.Sync,
 		Unlisted: func() bool { return w.storage.replicator != nil && len(w.storage.replicator.Strangers()) > 0 },
 		HadPeers: func() bool { return len(w.census.Entries()) > 1 },
 		Released: func() { w.jobs.queue.Reconfigure(nil) },

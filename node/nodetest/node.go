@@ -15,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/adapter"
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 )
 
 // Node is one node of a fleet. Its machine and disk persist while its process is stopped, killed and restarted. Only the test's
@@ -29,6 +30,9 @@ type Node struct {
 	MayFail bool
 	// Descriptors is node.Deps.Descriptors for a new process.
 	Descriptors uint64
+	// ClockOffset is how far ahead the clock is by which a new process dates pauses, limits and other replicated records.
+	// All other times follow the test's clock.
+	ClockOffset time.Duration
 	// Adapters returns the adapters of a new process. It may be nil.
 	Adapters func() []adapter.Adapter
 
@@ -97,7 +101,7 @@ func (n *Node) TryStart() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(fleetstate.WithClockOffset(context.Background(), n.ClockOffset))
 	p.node, p.cancel = made, cancel
 	n.swap(p) // before it is ready, because a target's handler may kill it first
 	go func() {

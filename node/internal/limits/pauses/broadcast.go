@@ -2,25 +2,22 @@ package pauses
 
 import (
 	"context"
-	"net/http"
 
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// BroadcastPath is where a node receives a command that limits a host, or ends its waits.
-const BroadcastPath = "/internal/targets/override"
+// broadcastPath is where a node confirms a command that limits a host, or ends its waits.
+const broadcastPath = "/internal/targets/confirm"
 
-// broadcast is the request and the response at BroadcastPath.
+// broadcast is the request and the response at broadcastPath.
 type broadcast struct {
 	Host     string          `cbor:"1,keyasint,omitempty"`
 	Limits   *store.Override `cbor:"2,keyasint,omitempty"` // nil to end the waits
 	ToRegion bool            `cbor:"3,keyasint,omitempty"` // the receiver passes it on to its members
 	Missing  []string        `cbor:"4,keyasint,omitempty"` // those of them that have not confirmed it
 
-	// Records has the record of Limits, and Latest is the time of the command that the responders now follow.
-	Records records  `cbor:"5,keyasint,omitempty"`
+	// Latest is the time of the command that the responders now follow.
 	Latest  int64    `cbor:"6,keyasint,omitempty"`
 	Stopped []string `cbor:"7,keyasint,omitempty"` // see Status.StoppedNodes
 }
@@ -34,15 +31,15 @@ func (s *Service) EndWaits(ctx context.Context, host string) (missing []string, 
 // broadcast applies a request at the running nodes of a scope, and combines their responses.
 func (s *Service) broadcast(ctx context.Context, scope fanout.Scope, request broadcast) (response broadcast, _ error) {
 	ctx = context.WithoutCancel(ctx)
-	send := func(peers exchange.Peers, toRegion bool) func(context.Context, string) (broadcast, error) {
+	send := func(toRegion bool) func(context.Context, string) (broadcast, error) {
 		sent := request
 		sent.ToRegion = toRegion
 		return func(ctx context.Context, id string) (broadcast, error) {
-			return exchange.Send(ctx, peers, id, BroadcastPath, sent)
+			return s.link.broadcast(ctx, id, sent)
 		}
 	}
 	result, err := fanout.Ask(ctx, s.cfg.Fanout, fanout.Request[broadcast]{
-		Scope: scope, Timeout: exchangeTimeout, Member: send(s.cfg.Peers, false), Region: send(s.cfg.Regions, true),
+		Scope: scope, Timeout: reportTimeout, Member: send(false), Region: send(true),
 		Self: func(ctx context.Context) (broadcast, error) { return s.applyBroadcast(ctx, request) },
 	})
 	lifts := request.Limits == nil || request.Limits.Empty()
@@ -58,17 +55,14 @@ func (s *Service) applyBroadcast(ctx context.Context, request broadcast) (respon
 	if request.Limits == nil {
 		return response, s.cfg.Hosts.EndWaits(ctx, request.Host)
 	}
-	s.merge(request.Records)
-	response.Latest = s.followed(s.current().limits(), request.Host).SetAt
-	return response, s.save(ctx, writeTimeout)
+	latest, _ := s.current().limitOf(request.Host)
+	return broadcast{Latest: latest.SetAt}, s.save(ctx)
 }
 
-// ServeBroadcast serves BroadcastPath.
-func (s *Service) ServeBroadcast(w http.ResponseWriter, r *http.Request) {
-	exchange.Serve(w, r, func(request broadcast) (broadcast, error) {
-		if request.ToRegion {
-			return s.broadcast(r.Context(), fanout.Region, request)
-		}
-		return s.broadcast(r.Context(), fanout.Node, request)
-	})
+func (s *Service) serveBroadcast(ctx context.Context, request broadcast) (broadcast, error) {
+	if request.ToRegion {
+		s.fetchFromMembers(ctx)
+		return s.broadcast(ctx, fanout.Region, request)
+	}
+	return s.broadcast(ctx, fanout.Node, request)
 }

@@ -2,113 +2,64 @@ package pauses
 
 import (
 	"context"
-	"fmt"
-	"maps"
-	"strings"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// Each command that sets or removes the limits of a host has a record, and a node follows the latest one that covers it. The limits are
-// part of the record's key, which is how stores hold them.
-const (
-	limitPrefix = `limit "`
-	limitFormat = "limit %q %q %g %d %d"
-	// nodePrefix starts the scope of a command for one node. No region has a space in its name.
-	nodePrefix = "node "
-)
-
-// limitInterval is how often a node exchanges the records while a limit, which may last for good, is in effect.
-const limitInterval = 5 * time.Second
-
-// limitName is a host in a scope: a node, a region's name or allRegions.
-type limitName struct{ scope, host string }
-
-// limit is the decoded record of a command. Without RPS and MaxConcurrent, it is a removal.
-type limit struct {
-	limitName
-	store.Override // SetAt is the record's time
+// limitName is a host in a scope. A node follows the latest command whose scope covers it.
+type limitName struct {
+	Host   string       `json:"host"`
+	Scope  fanout.Scope `json:"scope"`
+	Region string       `json:"region,omitempty"` // with the scope Region
 }
 
-func (l limit) key() string {
-	return fmt.Sprintf(limitFormat, l.scope, l.host, l.RPS, l.MaxConcurrent, l.LimitsUntil)
+// limitValue is a command's limits. The zero value removes them.
+type limitValue struct {
+	RPS           float64 `cbor:"1,keyasint,omitempty"`
+	MaxConcurrent int     `cbor:"2,keyasint,omitempty"`
+	Until         int64   `cbor:"3,keyasint,omitempty"` // Unix ms
 }
 
-func parseLimit(key string, r record) (l limit, ok bool) {
-	if !strings.HasPrefix(key, limitPrefix) {
-		return l, false
+func limitValueOf(o store.Override) limitValue {
+	return limitValue{o.RPS, o.MaxConcurrent, o.LimitsUntil}
+}
+
+func limitIn(scope fanout.Scope, region, host string) limitName {
+	if scope != fanout.Region {
+		region = ""
 	}
-	l.SetAt = r.At
-	_, err := fmt.Sscanf(key, limitFormat, &l.scope, &l.host, &l.RPS, &l.MaxConcurrent, &l.LimitsUntil)
-	return l, err == nil
+	return limitName{host, scope, region}
 }
 
-func (l limit) isShared() bool { return !strings.HasPrefix(l.scope, nodePrefix) }
-
-func (l limit) isActive() bool { return !l.At(time.Now()).Empty() }
-
-func laterLimit(a, b limit) limit {
-	if a.SetAt > b.SetAt || a.SetAt == b.SetAt && a.key() > b.key() {
-		return a
+func (name limitName) record(v limitValue, at int64) fleetstate.Record {
+	if name.Scope == fanout.Node {
+		return limitKind.record(fanout.Node, name, v, at)
 	}
-	return b
+	return limitKind.record(fanout.Fleet, name, v, at) // the other regions keep a region's limits through the loss of its disks
 }
 
-// limits holds the latest command of each name.
-type limits map[limitName]limit
-
-func (rs records) limits() limits {
-	all := make(limits)
-	for key, r := range rs {
-		if l, ok := parseLimit(key, r); ok {
-			all[l.limitName] = laterLimit(l, all[l.limitName])
+// limitOf returns the command that this node follows for a host, or zero values. The wider scope wins a tie, because a
+// node dates its own command after all that it has seen.
+func (rs *records) limitOf(host string) (latest store.Override, scope fanout.Scope) {
+	for _, candidate := range []fanout.Scope{fanout.Fleet, fanout.Region, fanout.Node} {
+		if o := rs.limits[limitIn(candidate, rs.region, host)]; o.SetAt > latest.SetAt {
+			latest, scope = o, candidate
 		}
 	}
-	return all
-}
-
-// dropReplacedLimits deletes the commands that a later one has replaced, and those that cover only another node.
-func (rs records) dropReplacedLimits(ownScope string) {
-	all := rs.limits()
-	maps.DeleteFunc(rs, func(key string, r record) bool {
-		l, ok := parseLimit(key, r)
-		return ok && (l != laterLimit(all[l.limitName], all[limitName{allRegions, l.host}]) || !l.isShared() && l.scope != ownScope)
-	})
-}
-
-// needExchange reports whether the limits are due for an exchange. A new command is sent each second at first.
-func (all limits) needExchange(last time.Time) bool {
-	for _, l := range all {
-		isNew := time.Since(time.UnixMilli(l.SetAt)) < limitInterval
-		if l.isShared() && (isNew || l.isActive() && time.Since(last) >= limitInterval) {
-			return true
-		}
-	}
-	return false
-}
-
-func (s *Service) scopeName(scope fanout.Scope) string {
-	return map[fanout.Scope]string{fanout.Node: nodePrefix + s.cfg.NodeID, fanout.Region: s.cfg.Region, fanout.Fleet: allRegions}[scope]
-}
-
-// followed returns the command that this node follows for a host, or the zero value.
-func (s *Service) followed(all limits, host string) (l limit) {
-	for _, scope := range []fanout.Scope{fanout.Node, fanout.Region, fanout.Fleet} {
-		l = laterLimit(l, all[limitName{s.scopeName(scope), host}])
-	}
-	return l
+	return latest, scope
 }
 
 // Limit replaces the limits of a host at the nodes of a scope, including future ones. The status names the nodes and regions that
 // have not confirmed the change.
 func (s *Service) Limit(ctx context.Context, scope fanout.Scope, host string, o store.Override) (_ Status, err error) {
-	key := limit{limitName{s.scopeName(scope), host}, o}.key()
-	var response broadcast
-	for range 3 { // another node may follow a command from a clock that is ahead
-		at := max(s.current().nextTime(time.Now()), response.Latest+1)
-		response, err = s.broadcast(ctx, scope, broadcast{Host: host, Limits: &o, Records: records{key: {At: at}}})
+	latest, _ := s.current().limitOf(host)
+	response := broadcast{Latest: latest.SetAt}
+	for range 3 { // another node may follow a command from a clock that the table has not measured
+		at := s.nextTime(response.Latest)
+		s.cfg.Table.Merge(limitIn(scope, s.cfg.Region, host).record(limitValueOf(o), at))
+		response, err = s.broadcast(ctx, scope, broadcast{Host: host, Limits: &o})
 		if err != nil || response.Latest <= at {
 			break
 		}

@@ -8,16 +8,32 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// fakeNode is the pools and the store of a Service.
+// fakeNode is the pools, the hosts and the store of a Service. The store has no store.KeyValues.
 type fakeNode struct {
+	Hosts
 	paused   func(Backend) bool
 	stored   map[string]store.Override
 	writeErr error
+	applied  []string // the changes of hosts
+}
+
+func newFakeNode() *fakeNode { return &fakeNode{stored: make(map[string]store.Override)} }
+
+func (n *fakeNode) Pause(_ context.Context, host string, paused bool) error {
+	n.applied = append(n.applied, fmt.Sprint(host, " ", paused))
+	return nil
+}
+
+func (n *fakeNode) Limit(_ context.Context, host string, o store.Override) error {
+	n.applied = append(n.applied, fmt.Sprint(host, " ", o.RPS))
+	return nil
 }
 
 func (*fakeNode) Members() []Backend {
@@ -31,7 +47,11 @@ func (*fakeNode) Members() []Backend {
 func (n *fakeNode) SetPaused(paused func(Backend) bool) { n.paused = paused }
 
 func (n *fakeNode) Override(_ context.Context, name string, o store.Override) error {
-	if n.writeErr == nil {
+	switch {
+	case n.writeErr != nil:
+	case o.Empty():
+		delete(n.stored, name)
+	default:
 		n.stored[name] = o
 	}
 	return n.writeErr
@@ -43,7 +63,10 @@ func (n *fakeNode) Overrides(context.Context, time.Time) (map[string]store.Overr
 
 func (n *fakeNode) load(t *testing.T) *Service {
 	t.Helper()
-	s, err := Load(t.Context(), Config{Pools: n, Store: n, Logger: slog.New(slog.DiscardHandler)})
+	table, _ := fleetstate.Open(t.Context(), fleetstate.Config{}) // only a store can fail it
+	s, err := Load(t.Context(), Config{
+		Pools: n, Hosts: n, Table: table, Store: n, TableInMemory: true, NodeID: "self", Logger: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +74,7 @@ func (n *fakeNode) load(t *testing.T) *Service {
 }
 
 func TestSelectByNameOrAddress(t *testing.T) {
-	s := new(fakeNode).load(t)
+	s := newFakeNode().load(t)
 	for want, names := range map[string][]string{
 		"[llm/eu]":           {"eu", "EU.test", "eu.test:443", "https://eu.test", "https://eu.test/openai/"},
 		"[llm/gpu]":          {"gpu", "gpu.test:8000", "dns+http://gpu.test:8000"},
@@ -68,13 +91,13 @@ func TestSelectByNameOrAddress(t *testing.T) {
 }
 
 func TestLaterChangeWinsOverAClockThatIsAhead(t *testing.T) {
-	n := &fakeNode{stored: map[string]store.Override{}}
-	stale := records{"llm/gpu": {Paused: true, At: time.Now().Add(time.Hour).UnixMilli()}}
+	n := newFakeNode()
+	stale := formerRecords{"llm/gpu": {Paused: true, At: time.Now().Add(time.Hour).UnixMilli()}}
 	s := n.load(t)
-	s.merge(stale)
+	s.cfg.Table.Merge(s.convert(stale)...)
 	s.Set(t.Context(), s.Select("", "10.0.0.1"), false)
 	s = n.load(t)
-	s.merge(stale)
+	s.cfg.Table.Merge(s.convert(stale)...)
 	if got := s.Paused().Backends; len(got) != 1 || got[0].Name != "gpu@::2" {
 		t.Errorf("got %+v", got)
 	}
@@ -87,40 +110,55 @@ func TestPauseAppliesWithAFullDiskAndIsStoredLater(t *testing.T) {
 		t.Errorf("got %v and %+v", err, s.Paused())
 	}
 	n.writeErr = nil
-	if err := s.save(t.Context(), time.Minute); err != nil || len(n.load(t).Paused().Backends) != 1 {
+	if err := s.save(t.Context()); err != nil || len(n.load(t).Paused().Backends) != 1 {
 		t.Errorf("got %v and %+v", err, n.stored)
 	}
 }
 
-func TestOnlyRecordsOfFormerBackendsAreDropped(t *testing.T) {
-	former := make(records)
-	for i := range int64(2 * maxRecords) {
-		former[fmt.Sprint("llm/", i)] = record{Paused: true, At: 2 + i}
+func TestOnlyRecordsOfFormerBackendsExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, former := newFakeNode().load(t), formerRecords{"llm/eu": {Paused: true, At: 1}}
+		for i := range int64(2 * maxUnused) {
+			former[fmt.Sprint("llm/", i)] = formerRecord{Paused: true, At: 2 + i}
+		}
+		s.cfg.Table.Merge(s.convert(former)...)
+		s.expireUnused()
+		time.Sleep(unusedRetention)
+		if kept := readRecords(s.cfg.Table, "").backends; len(kept) != maxUnused+1 || !kept[key{"llm", "eu"}].Paused {
+			t.Errorf("kept %d records, and %+v", len(kept), kept[key{"llm", "eu"}])
+		}
+	})
+}
+
+func TestFormerRecordsAreKeptAndNotAppliedAgain(t *testing.T) {
+	n := newFakeNode()
+	for i, name := range []string{
+		`limit "iad" "pool@a b" 1 0 0`, `limit "*" "pool@a b" 2 0 0`, `limit "" "pool@a b" 4 0 0`,
+		`limit "node self" "pool@a b" 5 0 0`, `limit "node other" "pool@a b" 6 0 0`, "llm/eu", "api.test/all calls",
+	} {
+		n.stored[OverridePrefix+name] = store.Override{Paused: name[:5] != "limit", SetAt: int64(i + 1), MaxConcurrent: 1}
 	}
-	kept := records{"llm/eu": {Paused: true, At: 1}}.with(former, new(fakeNode).Members())
-	if len(kept) != maxRecords+1 || !kept["llm/eu"].Paused {
-		t.Errorf("kept %d records, and %+v", len(kept), kept["llm/eu"])
+	for start := range 2 {
+		s := n.load(t)
+		limit, _ := s.current().limitOf("pool@a b")
+		if err := s.save(t.Context()); err != nil || limit.RPS != 5 || !n.paused(n.Members()[0]) || n.applied != nil {
+			t.Errorf("start %d: got %v and %+v, and applied %q", start, err, limit, n.applied)
+		}
+		if _, ok := n.stored[OverridePrefix+"llm/eu"]; ok {
+			t.Errorf("start %d: the former record is still stored", start)
+		}
 	}
 }
 
-// v0.10.0 keeps only the key and the time of a record, and returns the ones that it has stored after a rollback.
-func TestOnlyTheLatestLimitOfEachScopeIsKept(t *testing.T) {
-	key := func(scope string, rps float64) string {
-		return limit{limitName{scope, "pool@a b"}, store.Override{RPS: rps}}.key()
+func TestCommandThatACrashHasInterruptedIsAppliedOnce(t *testing.T) {
+	n := newFakeNode()
+	s := n.load(t)
+	s.cfg.Table.Merge(s.recordsOf(routeKey("api.test"), record{Paused: true, At: 1})...)
+	s.saveCopies(t.Context())
+	for range 2 {
+		n.load(t).save(t.Context())
 	}
-	rs := records{
-		key("iad", 1): {At: 1}, key(allRegions, 2): {At: 2}, key(allRegions, 0.5): {At: 3}, key("", 4): {At: 4},
-		key(nodePrefix+"self", 5): {At: 5}, key(nodePrefix+"other", 6): {At: 6},
-	}
-	rs.dropReplacedLimits(nodePrefix + "self")
-	var kept []float64
-	for k, r := range rs {
-		l, _ := parseLimit(k, r)
-		if kept = append(kept, l.RPS); l.host != "pool@a b" || pausesHost(k, r) {
-			t.Errorf("%s was read as %+v", k, l)
-		}
-	}
-	if slices.Sort(kept); !slices.Equal(kept, []float64{0.5, 4, 5}) {
-		t.Errorf("kept %v", rs)
+	if !slices.Equal(n.applied, []string{"api.test true"}) {
+		t.Errorf("applied %q", n.applied)
 	}
 }

@@ -3,88 +3,59 @@ package pauses
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"sync"
 	"syscall"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/chans"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
 
-// Path is where a node serves its peers' exchanges.
-const Path = "/internal/cluster/pauses"
+// reportPath is where a node reports its requests at paused backends to a member.
+const reportPath = "/internal/cluster/paused"
 
 const (
-	exchangeInterval = time.Second
-	// exchangeTimeout is the longest wait for a peer, and for the member list when the node starts.
-	exchangeTimeout = time.Second
-	readyInterval   = 10 * time.Millisecond
-	probeTimeout    = 500 * time.Millisecond
+	reportInterval = time.Second
+	// reportTimeout is the longest wait for a member.
+	reportTimeout = time.Second
+	probeTimeout  = 500 * time.Millisecond
 )
 
-// Peers is the node's cluster.
-type Peers interface {
-	exchange.Peers
-	Ready() error
-}
-
-// message is the request and the response of an exchange.
-type message struct {
-	Records records `cbor:"1,keyasint"`
+// report is the response at reportPath.
+type report struct {
 	// InFlight counts the responder's requests at each paused backend.
 	InFlight map[string]int `cbor:"2,keyasint,omitempty"`
-	// Uninformed means that the responder has just started too, and may lack records.
-	Uninformed bool `cbor:"3,keyasint,omitempty"`
 }
 
-// Run keeps the peers and the store up to date until ctx ends.
-func (s *Service) Run(ctx context.Context) error {
-	s.join(ctx)
-	var limitsSentAt time.Time
+// keepReports asks the members and the other regions each second while something is paused, until ctx ends.
+func (s *Service) keepReports(ctx context.Context) {
 	for {
 		var tick <-chan time.Time
-		current := s.current()
-		paused := current.pauseAnyHost() || slices.ContainsFunc(s.cfg.Pools.Members(), current.paused)
-		limited := current.limits().needExchange(limitsSentAt)
-		s.release(ctx, (paused || limited || s.uninformed.Load()) && s.exchange(ctx))
-		if paused {
+		rs := s.current()
+		if rs.pauseAnyHost() || slices.ContainsFunc(s.cfg.Pools.Members(), rs.paused) {
+			s.askMembers(ctx)
 			s.refreshRegions(ctx)
 		}
-		if limited {
-			limitsSentAt = time.Now()
-			s.share(ctx, regionMessage{})
-		}
-		if len(current) > 0 || s.uninformed.Load() {
-			_ = s.save(ctx, exchangeInterval) // the next round tries again
-			tick = time.After(exchangeInterval)
+		if len(rs.backends)+len(rs.servers) > 0 { // a paused backend may join a pool
+			tick = time.After(reportInterval)
 		}
 		select {
 		case <-ctx.Done():
-			return nil
-		case <-s.changed:
+			return
+		case <-s.unreported:
 		case <-tick:
 		}
 	}
 }
 
-// exchange sends the records to all peers, and merges theirs. It reports whether there was a peer to ask.
-func (s *Service) exchange(ctx context.Context) (asked bool) {
+// askMembers has all members apply the records, and collects their reports.
+func (s *Service) askMembers(ctx context.Context) {
 	if s.cfg.Peers == nil || ctx.Err() != nil {
-		return false
+		return
 	}
 	sent := s.current()
-	result, _ := fanout.Ask(ctx, s.cfg.Fanout, fanout.Request[message]{ // only Self could fail it
-		Scope: fanout.Region, Timeout: exchangeTimeout,
-		Member: func(ctx context.Context, id string) (message, error) {
-			response, err := exchange.Send(ctx, s.cfg.Peers, id, Path, message{Records: sent})
-			if err == nil {
-				s.merge(response.Records)
-			}
-			return response, err
-		},
+	result, _ := fanout.Ask(ctx, s.cfg.Fanout, fanout.Request[report]{ // only Self could fail it
+		Scope: fanout.Region, Timeout: reportTimeout, Member: s.link.member,
 	})
 	var silent []string
 	for _, m := range result.Missing {
@@ -95,7 +66,6 @@ func (s *Service) exchange(ctx context.Context) (asked bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reported, s.reports, s.missing, s.absent = sent, result.Members, silent, fanout.Names(result.Missing)
-	return len(s.cfg.Peers.PeerIDs()) > 0
 }
 
 // absentees returns the present and former members that have missed the latest exchange.
@@ -128,21 +98,16 @@ func (s *Service) splitStopped(ctx context.Context, names []string, lifts bool) 
 	return missing, stopped
 }
 
-// ServeHTTP responds to a peer's exchange.
-func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	exchange.Serve(w, r, func(request message) (message, error) {
-		if s.merge(request.Records); s.uninformed.Load() && !s.awaiting.Load() { // two waiting nodes would wake each other
-			chans.Notify(s.changed)
+// serveReport responds once the records are in effect.
+func (s *Service) serveReport(ctx context.Context, _ report) (report, error) {
+	if err := s.follow(ctx, reportTimeout); err != nil {
+		return report{}, err
+	}
+	rs, response := s.current(), report{InFlight: make(map[string]int)}
+	for _, b := range s.members(rs) {
+		if rs.paused(b) {
+			response.InFlight[b.key().String()] = s.draining(b, rs)
 		}
-		if err := s.applyRoutes(r.Context()); err != nil {
-			return message{}, err
-		}
-		response := message{Records: s.current(), InFlight: make(map[string]int), Uninformed: s.starting.Load() || s.uninformed.Load()}
-		for _, b := range s.members(response.Records) {
-			if response.Records.paused(b) {
-				response.InFlight[b.key()] = s.draining(b, response.Records)
-			}
-		}
-		return response, nil
-	})
+	}
+	return response, nil
 }

@@ -1,156 +1,182 @@
-// Package pauses holds the backends, routes and hosts that an operator has paused, and the limits of hosts, for a whole cluster.
-//
-// Each node stores the latest pause or resume of each backend, and the later one wins when two nodes exchange theirs. A node exchanges
-// them with all its peers when it starts, after a change, and each second while it has a paused backend. A node that has missed a
-// pause thus gets it from the others, and one that has missed a resume finds it in their responses.
-//
-// # Nodes that do not confirm
-//
-// A stopped node that cannot reach any peer when it starts runs its jobs without the change. A node whose port refuses
-// connections therefore makes a command fail, except in these cases:
-//
-//   - It has shut down with no jobs, has left the member list, and has been gone for 30 s or was replaced, by a member
-//     that started up to a minute earlier or since. If it returns while all that have the change are down, its new jobs
-//     run without it.
-//   - An operator has taken it over or forgotten it, or its peers have taken it over.
-//   - It has crashed while it was idle, and was replaced: it has left the member list, and another member has started
-//     since. A job that it accepted in the second after its last report goes unnoticed.
 package pauses
 
 import (
 	"cmp"
+	"encoding/json"
 	"maps"
-	"net"
-	"net/netip"
-	"net/url"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
+	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// maxRecords bounds the records of backends that no longer exist, such as the addresses of former pods.
-const maxRecords = 1000
+// kind is a kind of record in the table. Its keys are K in JSON, and its values V in CBOR.
+type kind[K comparable, V any] fleetstate.Kind
 
-// Backend is a member of a pool.
-type Backend struct {
-	Pool, Name, URL string
-	// IP is set if the backend is one address of a dns+ entry. Name is then the entry's name, "@" and IP.
-	IP       netip.Addr
-	InFlight int  // on this node
-	IsRegion bool // the backend stands for another region
+const (
+	// backendKind has the pauses of backends, routes and hosts within the region.
+	backendKind kind[key, record] = "backend pause"
+	// hostKind has the fleet's pauses of hosts, and a copy of each region's own, which a takeover of that region respects.
+	hostKind kind[hostIn, record] = "host pause"
+	// serverKind has the addresses of the backends that a region has paused for the fleet.
+	serverKind kind[backendIn, serverPause] = "server pause"
+	limitKind  kind[limitName, limitValue]  = "limit"
+	// followedKind has the commands that this node has applied to the override of each host.
+	followedKind kind[string, commands] = "followed override"
+)
+
+func (k kind[K, V]) name() fleetstate.Kind { return fleetstate.Kind(k) }
+
+func (k kind[K, V]) record(scope fanout.Scope, key K, value V, at int64) fleetstate.Record {
+	keyText, _ := json.Marshal(key) // the types have only texts and numbers
+	encoded, _ := cbor.Marshal(value)
+	return fleetstate.Record{Kind: k.name(), Key: string(keyText), Scope: scope, Time: at, Value: encoded}
 }
 
-func (b Backend) key() string { return b.Pool + "/" + b.Name }
-
-// entryKey returns the key that also covers the other addresses of a dns+ entry, including future ones.
-func (b Backend) entryKey() string {
-	if !b.IP.IsValid() {
-		return b.key()
+// each calls f for each record of the kind that it can decode.
+func (k kind[K, V]) each(t *fleetstate.Table, f func(K, V, fleetstate.Record)) {
+	for _, r := range t.All(k.name()) {
+		var key K
+		var value V
+		if json.Unmarshal([]byte(r.Key), &key) == nil && cbor.Unmarshal(r.Value, &value) == nil {
+			f(key, value, r)
+		}
 	}
-	return strings.TrimSuffix(b.key(), "@"+b.IP.String())
 }
 
-// keyByName returns the key that a name selects, or "" if it is not the backend's.
-func (b Backend) keyByName(name string) string {
-	if key := b.Pool + "/" + name; key == b.key() || key == b.entryKey() {
-		return key
-	}
-	return ""
-}
-
-// keyByAddress is keyByName for a URL, a host or an IP address. Without a port, a host matches any port.
-func (b Backend) keyByAddress(address string) string {
-	u, err := url.Parse(b.URL)
-	if err != nil || u.Host == "" {
-		return ""
-	}
-	address = strings.TrimPrefix(strings.TrimRight(address, "/"), "dns+")
-	port := cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
-	isAddress := func(form string) bool { return strings.EqualFold(form, address) }
-	isHost := func(host string) bool { return isAddress(host) || isAddress(net.JoinHostPort(host, port)) }
-	switch {
-	case isHost(u.Hostname()), isAddress(b.URL), isAddress(u.Scheme + "://" + u.Host):
-		return b.entryKey()
-	case b.IP.IsValid() && isHost(b.IP.String()):
-		return b.key()
-	}
-	return ""
-}
-
-// server returns the address of the backend's server in the form of job.HostOf, or "" if it has none.
-func (b Backend) server() string {
-	u, err := url.Parse(b.URL)
-	switch {
-	case err != nil, b.IsRegion:
-		return ""
-	case b.IP.IsValid():
-		return job.HostOf(net.JoinHostPort(b.IP.String(), cmp.Or(u.Port(), "80"))) // HostOf drops either default port
-	}
-	return job.HostOf(u.Host)
-}
-
-func isLoopback(hostPort string) bool {
-	host := (&url.URL{Host: hostPort}).Hostname()
-	return strings.HasSuffix("."+host, ".localhost") || net.ParseIP(host).IsLoopback()
-}
-
-// record is a pause or a resume.
+// record is a pause or a resume. Paused is encoded first, so a pause wins a tie in the table too.
 type record struct {
-	Paused bool  `cbor:"1,keyasint"`
-	At     int64 `cbor:"2,keyasint"` // Unix ms
+	Paused bool `cbor:"1,keyasint"`
+	// ForFleet means that the command was meant for all regions.
+	ForFleet bool  `cbor:"2,keyasint"`
+	At       int64 `cbor:"3,keyasint"` // Unix ms
 }
 
 // later returns the record that wins. A pause wins a tie.
 func later(a, b record) record {
-	if a.At > b.At || a.At == b.At && a.Paused {
+	switch {
+	case a.At > b.At:
+		return a
+	case a.At < b.At:
+		return b
+	case a.Paused == b.Paused:
+		a.ForFleet = a.ForFleet || b.ForFleet
+		return a
+	case a.Paused:
 		return a
 	}
 	return b
 }
 
-// records holds the latest record for each key. It does not change once it is in use.
-type records map[string]record
-
-func (rs records) latest(b Backend) record { return later(rs[b.key()], rs[b.entryKey()]) }
-
-func (rs records) paused(b Backend) bool { return rs.latest(b).Paused }
-
-// nextTime returns a time after that of every record, even if another node's clock is ahead.
-func (rs records) nextTime(now time.Time) int64 {
-	at := now.UnixMilli()
-	for _, r := range rs {
-		at = max(at, r.At+1)
-	}
-	return at
+// records is the decoded content of the table. It does not change once it is in use.
+type records struct {
+	region   string // the node's own
+	backends map[key]record
+	hosts    map[hostIn]record
+	// servers has the other regions' commands for each address.
+	servers map[string][]serverPause
+	limits  map[limitName]store.Override // SetAt is the time of the command
+	last    int64                        // the time of the latest pause or resume
 }
 
-// with returns the later records of two sets. Beyond maxRecords, it drops the oldest that apply to none of the backends and
-// neither pause nor limit a host.
-func (rs records) with(others records, backends []Backend) records {
-	merged := make(records, len(rs))
-	maps.Copy(merged, rs)
-	for key, r := range others {
-		merged[key] = later(merged[key], r)
+func readRecords(t *fleetstate.Table, region string) *records {
+	rs := &records{
+		region: region, backends: make(map[key]record), hosts: make(map[hostIn]record),
+		servers: make(map[string][]serverPause), limits: make(map[limitName]store.Override),
 	}
-	if len(merged) <= maxRecords {
-		return merged
-	}
-	unused := maps.Clone(merged)
-	maps.DeleteFunc(unused, func(key string, r record) bool {
-		l, isLimit := parseLimit(key, r)
-		return pausesHost(key, r) || isLimit && l.isActive()
+	addOwn := func(k key, r record) { rs.backends[k] = later(rs.backends[k], r) }
+	backendKind.each(t, func(k key, r record, _ fleetstate.Record) {
+		rs.last = max(rs.last, r.At)
+		addOwn(k, r)
 	})
-	for _, b := range backends {
+	hostKind.each(t, func(in hostIn, r record, _ fleetstate.Record) {
+		rs.last, rs.hosts[in] = max(rs.last, r.At), r
+		if in.Region == region || in.Region == allRegions {
+			addOwn(routeKey(in.Host), r)
+		}
+	})
+	serverKind.each(t, func(in backendIn, p serverPause, _ fleetstate.Record) {
+		rs.last = max(rs.last, p.Command.At)
+		if in.Region == region { // it restores the record of a region that has lost its disks
+			addOwn(in.Backend, p.Command)
+			return
+		}
+		for _, server := range p.Servers {
+			rs.servers[server] = append(rs.servers[server], p)
+		}
+	})
+	limitKind.each(t, func(name limitName, v limitValue, r fleetstate.Record) {
+		rs.limits[name] = store.Override{RPS: v.RPS, MaxConcurrent: v.MaxConcurrent, LimitsUntil: v.Until, SetAt: r.Time}
+	})
+	return rs
+}
+
+// latest returns the command that a backend follows.
+func (rs *records) latest(b Backend) record {
+	own := later(rs.backends[b.key()], rs.backends[b.entryKey()])
+	if len(rs.servers) == 0 {
+		return own
+	}
+	return later(own, rs.atServer(b.key(), b.server()))
+}
+
+func (rs *records) paused(b Backend) bool { return rs.latest(b).Paused }
+
+// nextTime returns a time after an earlier command's, even if that came from a clock that is ahead.
+func (s *Service) nextTime(previous int64) int64 {
+	return max(s.cfg.Table.Now().UnixMilli(), previous+1)
+}
+
+// recordsOf returns the records for a command of this region.
+func (s *Service) recordsOf(k key, r record) []fleetstate.Record {
+	all := []fleetstate.Record{backendKind.record(fanout.Region, k, r, r.At)}
+	if k.Name == wholeRoute && s.cfg.Regions != nil {
+		all = append(all, hostKind.record(fanout.Fleet, hostIn{k.Pool, s.cfg.Region}, r, r.At))
+	}
+	return all
+}
+
+const (
+	// maxUnused bounds the records of backends that no longer exist, such as the addresses of former pods.
+	maxUnused = 1000
+	// unusedRetention is how long the further ones stay, so that absent nodes learn of their expiry.
+	unusedRetention = 7 * 24 * time.Hour
+)
+
+// expireUnused lets the oldest records expire that apply to none of the region's backends, beyond maxUnused.
+func (s *Service) expireUnused() {
+	rs := s.current()
+	if len(rs.backends) <= maxUnused {
+		return
+	}
+	unused := maps.Clone(rs.backends)
+	maps.DeleteFunc(unused, func(k key, _ record) bool { return k.Name == wholeRoute })
+	for _, b := range s.cfg.Pools.Members() {
 		delete(unused, b.key())
 		delete(unused, b.entryKey())
 	}
-	oldestFirst := slices.SortedFunc(maps.Keys(unused), func(a, b string) int {
-		return cmp.Or(cmp.Compare(unused[a].At, unused[b].At), cmp.Compare(a, b))
+	latestFirst := slices.SortedFunc(maps.Keys(unused), func(a, b key) int {
+		return cmp.Or(cmp.Compare(unused[b].At, unused[a].At), cmp.Compare(a.String(), b.String()))
 	})
-	for _, key := range oldestFirst[:max(len(unused)-maxRecords, 0)] {
-		delete(merged, key)
+	for _, k := range latestFirst[:min(len(unused), maxUnused)] {
+		delete(unused, k)
 	}
-	return merged
+	var expiring []fleetstate.Record
+	expire := func(k key, r fleetstate.Record) {
+		if _, isUnused := unused[k]; isUnused && r.Expires == 0 {
+			r.Time, r.Expires = r.Time+1, time.Now().Add(unusedRetention).UnixMilli()
+			expiring = append(expiring, r)
+		}
+	}
+	backendKind.each(s.cfg.Table, func(k key, _ record, r fleetstate.Record) { expire(k, r) })
+	serverKind.each(s.cfg.Table, func(in backendIn, _ serverPause, r fleetstate.Record) {
+		if in.Region == s.cfg.Region {
+			expire(in.Backend, r)
+		}
+	})
+	s.cfg.Table.Merge(expiring...)
 }

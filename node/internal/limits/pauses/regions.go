@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"net/http"
 	"slices"
 	"time"
 
@@ -15,17 +14,16 @@ import (
 
 // Other regions may send to the server of a paused backend. They do not share its record: one name often stands for a different server
 // in each region, and even one private address can. A node instead reports what they do with that address, and pauses their backends
-// only at the operator's request.
+// only at the operator's request. A region that misses that request finds it in the table (servers.go).
 
-// RegionPath is where a node serves the requests of other regions.
-const RegionPath = "/internal/regions/pauses"
+// regionPath is where a node serves the requests of other regions.
+const regionPath = "/internal/regions/paused"
 
 // Regions reaches the other regions.
 type Regions interface {
 	exchange.Peers
 	// Host returns the host[:port] of a node of a region.
 	Host(region string) string
-	AllAsleep() bool
 }
 
 // RegionView is the state of another region's backends at the server of one of this region's.
@@ -55,24 +53,27 @@ type regionMessage struct {
 	// Views is the response, for each key of Servers that the region has backends for.
 	Views map[string]View `cbor:"4,keyasint,omitempty"`
 
-	// A request without Servers exchanges Records, and asks for the Views of Hosts. With Paused, the response waits for all members.
-	Records records  `cbor:"5,keyasint,omitempty"`
-	Hosts   []string `cbor:"6,keyasint,omitempty"`
+	// A request without Servers asks for the Views of Hosts. With Paused, the response waits for all members.
+	Hosts []string `cbor:"6,keyasint,omitempty"`
 	// Missing names the members for whose sake the response lacks those Views.
 	Missing []string `cbor:"7,keyasint,omitempty"`
 }
 
 // SetInRegions pauses or resumes the other regions' backends at the selected servers, and returns their states.
 func (s *Service) SetInRegions(ctx context.Context, sel Selection, paused bool) []RegionView {
-	selected := make(records)
-	for _, key := range sel.keys {
-		selected[key] = record{Paused: true}
+	if s.cfg.Regions == nil {
+		return nil
+	}
+	s.recordServers(sel, paused)
+	selected := &records{backends: make(map[key]record)}
+	for _, k := range sel.keys {
+		selected.backends[k] = record{Paused: true}
 	}
 	return s.askRegions(context.WithoutCancel(ctx), selected, &paused)
 }
 
 // askRegions returns the other regions' use of the servers that rs pauses. change may be nil.
-func (s *Service) askRegions(ctx context.Context, rs records, change *bool) (views []RegionView) {
+func (s *Service) askRegions(ctx context.Context, rs *records, change *bool) (views []RegionView) {
 	if s.cfg.Regions == nil {
 		return nil
 	}
@@ -95,7 +96,7 @@ func askEachRegion[R any](ctx context.Context, s *Service, ask func(context.Cont
 		return nil, nil
 	}
 	// A region needs time for an exchange between its members, and to probe the silent ones.
-	result, _ := fanout.Ask(ctx, s.cfg.Fanout, fanout.Request[R]{Scope: fanout.Fleet, Timeout: exchangeTimeout + probeTimeout, Region: ask})
+	result, _ := fanout.Ask(ctx, s.cfg.Fanout, fanout.Request[R]{Scope: fanout.Fleet, Timeout: reportTimeout + probeTimeout, Region: ask})
 	regions := slices.Collect(maps.Keys(result.Regions))
 	for _, m := range result.Missing {
 		regions = append(regions, cmp.Or(m.Region, "(undiscovered)"))
@@ -111,21 +112,22 @@ func (s *Service) askRegion(ctx context.Context, region string, backends []Backe
 		if isLoopback(server) && !sharesLoopback {
 			continue
 		}
-		request.Except[sender.key()] = server
+		request.Except[sender.key().String()] = server
 		for _, b := range backends {
 			if b.key() == sender.key() || b.key() == sender.route().key() {
-				request.Servers[b.key()] = append(request.Servers[b.key()], server)
-				delete(request.Except, sender.key())
+				name := b.key().String()
+				request.Servers[name] = append(request.Servers[name], server)
+				delete(request.Except, sender.key().String())
 			}
 		}
 	}
 	if len(request.Servers) == 0 {
 		return nil
 	}
-	response, err := exchange.Send(ctx, s.cfg.Regions, region, RegionPath, request)
+	response, err := s.link.region(ctx, region, request)
 	for _, b := range backends {
-		v, used := response.Views[b.key()]
-		unanswered := err != nil && request.Servers[b.key()] != nil
+		v, used := response.Views[b.key().String()]
+		unanswered := err != nil && request.Servers[b.key().String()] != nil
 		if used || unanswered {
 			views = append(views, RegionView{region, View{b.Pool, b.Name, cmp.Or(v.State, stateUnknown), v.InFlight}})
 		}
@@ -155,7 +157,7 @@ func (s *Service) sendersFor(request regionMessage) map[string][]Backend {
 	found := make(map[string][]Backend)
 	for b, server := range s.senders() {
 		for key, servers := range request.Servers {
-			if slices.Contains(servers, server) && request.Except[b.key()] != server {
+			if slices.Contains(servers, server) && request.Except[b.key().String()] != server {
 				found[key] = append(found[key], b)
 			}
 		}
@@ -163,25 +165,22 @@ func (s *Service) sendersFor(request regionMessage) map[string][]Backend {
 	return found
 }
 
-// ServeRegion serves RegionPath.
-func (s *Service) ServeRegion(w http.ResponseWriter, r *http.Request) {
-	exchange.Serve(w, r, func(request regionMessage) (response regionMessage, err error) {
-		if len(request.Servers) == 0 {
-			return s.serveHosts(r.Context(), request)
-		}
-		var sel Selection
-		for _, b := range slices.Concat(slices.Collect(maps.Values(s.sendersFor(request)))...) {
-			sel.keys = append(sel.keys, b.key())
-		}
-		if request.Paused != nil && !sel.Empty() {
-			err = s.setInCluster(r.Context(), sel.InFleet(), *request.Paused)
-		}
-		response.Views = make(map[string]View)
-		for key, backends := range s.sendersFor(request) { // again, for the requests in flight after the change
-			response.Views[key] = s.sumViews(backends)
-		}
-		return response, err
-	})
+func (s *Service) serveRegion(ctx context.Context, request regionMessage) (response regionMessage, err error) {
+	if len(request.Servers) == 0 {
+		return s.serveHosts(ctx, request)
+	}
+	var sel Selection
+	for _, b := range slices.Concat(slices.Collect(maps.Values(s.sendersFor(request)))...) {
+		sel.keys = append(sel.keys, b.key())
+	}
+	if request.Paused != nil && !sel.Empty() { // in this region's names too, which outlast a change of the address
+		err = s.setInCluster(ctx, sel.InFleet(), *request.Paused)
+	}
+	response.Views = make(map[string]View)
+	for name, backends := range s.sendersFor(request) { // again, for the requests in flight after the change
+		response.Views[name] = s.sumViews(backends)
+	}
+	return response, err
 }
 
 // sumViews returns the requests in flight at some backends, and the state of the one that is the furthest from being paused.
@@ -207,7 +206,7 @@ func (s *Service) sumViews(backends []Backend) (sum View) {
 
 // regionReports is what the other regions have said about the backends that some records pause.
 type regionReports struct {
-	about   records
+	about   *records
 	askedAt time.Time
 	views   []RegionView
 }

@@ -3,15 +3,15 @@ package pauses
 import (
 	"context"
 	"log/slog"
-	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
@@ -27,15 +27,17 @@ type Pools interface {
 type Config struct {
 	Pools  Pools
 	Hosts  Hosts
-	Peers  Peers // nil without a cluster
-	Store  store.Overrides
+	Peers  exchange.Peers // nil without a cluster
+	Table  *fleetstate.Table
 	Logger *slog.Logger
 	NodeID string
 
+	// Store has the records of earlier releases. It also keeps the present ones if TableInMemory is set.
+	Store         store.Overrides
+	TableInMemory bool
+
 	// Fanout reaches Peers and Regions. Its census must list every absent node that may send requests, even one without jobs.
 	Fanout *fanout.Peers
-	// Unlisted reports whether nodes run that the member list lacks, as those of a cluster that this node cannot join.
-	Unlisted func() bool
 	// Refuses reports whether a member's port refuses connections, so that it does not run. It is nil without a cluster.
 	Refuses func(ctx context.Context, id string) bool
 	// MayReturnWithWork reports whether such a member may still hold jobs.
@@ -60,81 +62,98 @@ type Config struct {
 
 // Service pauses and resumes backends. It is safe for concurrent use.
 type Service struct {
-	cfg     Config
-	changed chan struct{} // capacity 1; wakes Run
-	joined  chan struct{} // closed at the end of join
+	cfg  Config
+	link link
+	// unfollowed and unreported have the capacity 1, and wake the two loops of Run.
+	unfollowed, unreported chan struct{}
+	joined                 chan struct{} // closed at the end of join
 
-	saving  chan struct{} // a one-slot semaphore that guards stored
-	stored  records
-	applied sync.Map // the record that each host's override has last followed, by key
+	following chan struct{} // a one-slot semaphore that guards followed and copies
+	followed  map[string]commands
+	copies    map[string]bool // the names of the overrides that hold records, with Config.TableInMemory
 
-	// starting is set during join, uninformed until the node has the records of its peers, and held once Holds has returned true.
-	// awaiting is set while an uninformed node waits for the nodes of Unlisted.
-	starting, uninformed, awaiting, held atomic.Bool
-	loadedAt                             time.Time
+	// pending has the hosts whose commands arrived during the catch-up, until their overrides have followed those.
+	pending atomic.Pointer[map[string]bool]
 
 	mu       sync.Mutex // guards the fields below; lock it before the registry
-	records  records
-	joining  bool               // the node has not asked its peers yet
-	reports  map[string]message // the latest response of each peer
-	missing  []string           // the peers without one
-	absent   []string           // those, the stopped ones, and the former members that may run
-	reported records            // what the peers had when they gave those reports
+	records  *records
+	reports  map[string]report // the latest response of each member
+	missing  []string          // the members without one
+	absent   []string          // those, the stopped ones, and the former members that may run
+	reported *records          // what the members had when they gave those reports
 	regions  regionReports
 }
 
-// Load returns a Service that has applied the stored pauses. In a cluster, no backend gets a request until Run has asked the peers.
+// Load returns a Service that has applied the stored pauses. Unless the node is alone, no backend gets a request until
+// the table has caught up, and Run has applied it.
 func Load(ctx context.Context, c Config) (*Service, error) {
-	stored, err := loadRecords(ctx, c.Store)
-	if err != nil {
+	s := &Service{
+		cfg: c, unfollowed: make(chan struct{}, 1), unreported: make(chan struct{}, 1), joined: make(chan struct{}),
+		following: make(chan struct{}, 1), followed: make(map[string]commands), copies: make(map[string]bool),
+		reported: new(records), regions: regionReports{about: new(records)},
+	}
+	s.link = tableLink{s}
+	s.pending.Store(new(map[string]bool))
+	if s.Alone() {
+		close(s.joined)
+	}
+	if err := s.loadOverrides(ctx); err != nil {
 		return nil, err
 	}
-	s := &Service{
-		cfg: c, changed: make(chan struct{}, 1), saving: make(chan struct{}, 1), joined: make(chan struct{}),
-		stored: stored, records: maps.Clone(stored), joining: c.Peers != nil, loadedAt: time.Now(),
+	followedKind.each(c.Table, func(host string, c commands, _ fleetstate.Record) { s.followed[host] = c })
+	s.records = readRecords(c.Table, c.Region)
+	for _, kind := range commandKinds() {
+		c.Table.Watch(kind, func([]fleetstate.Record) { s.refresh() })
 	}
-	for key, r := range stored {
-		s.applied.Store(key, r)
-	}
-	s.starting.Store(!s.Alone())
-	s.uninformed.Store(c.Peers != nil)
-	s.apply()
 	return s, nil
+}
+
+func commandKinds() []fleetstate.Kind {
+	return []fleetstate.Kind{backendKind.name(), hostKind.name(), serverKind.name(), limitKind.name()}
+}
+
+// Run applies the records to the hosts, and collects the reports of the other nodes, until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	s.join(ctx)
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() { s.keepFollowing(ctx) })
+	s.keepReports(ctx)
+	return nil
+}
+
+// refresh reads the table after a change.
+func (s *Service) refresh() {
+	rs := readRecords(s.cfg.Table, s.cfg.Region)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for k, r := range rs.backends {
+		if r.At != s.records.backends[k].At {
+			s.cfg.Logger.Info("backend override changed", "backend", k.String(), "paused", r.Paused)
+		}
+	}
+	if s.cfg.Table.Wait() != fleetstate.NoWait {
+		s.markPending(s.records, rs)
+	}
+	s.records = rs
+	s.apply()
+	chans.Notify(s.unfollowed)
+	chans.Notify(s.unreported)
 }
 
 // apply passes the records to the pools. The caller holds s.mu.
 func (s *Service) apply() {
-	if s.joining {
+	if !chans.Poll(s.joined) && s.cfg.Peers != nil {
 		s.cfg.Pools.SetPaused(func(Backend) bool { return true })
 		return
 	}
 	s.cfg.Pools.SetPaused(s.records.paused)
 }
 
-func (s *Service) current() records {
+func (s *Service) current() *records {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.records
-}
-
-// merge applies the records that are later than the node's own.
-func (s *Service) merge(others records) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	merged := s.records.with(others, s.cfg.Pools.Members())
-	merged.applyFleet(s.cfg.Region)
-	merged.dropReplacedLimits(s.scopeName(fanout.Node))
-	if maps.Equal(merged, s.records) {
-		return
-	}
-	for key, r := range merged {
-		if r != s.records[key] && !strings.HasPrefix(key, limitPrefix) {
-			s.cfg.Logger.Info("backend override changed", "backend", key, "paused", r.Paused)
-		}
-	}
-	s.records = merged
-	s.apply()
-	chans.Notify(s.changed)
 }
 
 // Selection is the backends that an operator has named.
@@ -142,7 +161,8 @@ type Selection struct {
 	// ByAddress is set if the name is a host or a URL of the backends.
 	ByAddress bool
 
-	keys []string
+	keys     []key
+	forFleet bool
 }
 
 // Empty reports whether no backend is selected.
@@ -150,32 +170,27 @@ func (sel Selection) Empty() bool { return len(sel.keys) == 0 }
 
 // InFleet returns a selection whose change also records that it was meant for all regions.
 func (sel Selection) InFleet() Selection {
-	keys := slices.Clone(sel.keys)
-	for _, key := range sel.keys {
-		keys = append(keys, key+fleetSuffix)
-	}
-	sel.keys = keys
+	sel.forFleet = true
 	return sel
 }
 
 // Select returns the backends with a name, or else those at that address. pool may be "" for all pools.
 func (s *Service) Select(pool, name string) Selection {
-	var named, addressed []string
+	var named, addressed []key
 	for _, b := range s.cfg.Pools.Members() {
 		if pool != "" && b.Pool != pool {
 			continue
 		}
-		if key := b.keyByName(name); key != "" {
-			named = append(named, key)
+		if k, ok := b.keyByName(name); ok {
+			named = append(named, k)
 		}
-		if key := b.keyByAddress(name); key != "" {
-			addressed = append(addressed, key)
+		if k, ok := b.keyByAddress(name); ok {
+			addressed = append(addressed, k)
 		}
 	}
-	for key, r := range s.current() { // a paused backend may have left its pool
-		inPool, backend, _ := strings.Cut(key, "/")
-		if r.Paused && backend == name && (pool == "" || pool == inPool) {
-			named = append(named, key)
+	for k, r := range s.current().backends { // a paused backend may have left its pool
+		if r.Paused && k.Name == name && (pool == "" || pool == k.Pool) {
+			named = append(named, k)
 		}
 	}
 	if named == nil {
@@ -191,14 +206,19 @@ func (s *Service) Set(ctx context.Context, sel Selection, paused bool) error {
 	return err
 }
 
-func (s *Service) setInCluster(ctx context.Context, sel Selection, paused bool) error {
-	changes, at := make(records), s.current().nextTime(time.Now())
-	for _, key := range sel.keys {
-		changes[key] = record{Paused: paused, At: at}
+// setInCluster is Set without the reports of other regions. The change also covers fleetHosts in all regions.
+func (s *Service) setInCluster(ctx context.Context, sel Selection, paused bool, fleetHosts ...string) error {
+	r := record{Paused: paused, ForFleet: sel.forFleet, At: s.nextTime(s.current().last)}
+	var changes []fleetstate.Record
+	for _, k := range sel.keys {
+		changes = append(changes, s.recordsOf(k, r)...)
 	}
-	s.merge(changes)
-	s.exchange(context.WithoutCancel(ctx))
-	return s.save(ctx, writeTimeout)
+	for _, host := range fleetHosts {
+		changes = append(changes, hostKind.record(fanout.Fleet, hostIn{host, allRegions}, r, r.At))
+	}
+	s.cfg.Table.Merge(changes...)
+	s.askMembers(context.WithoutCancel(ctx))
+	return s.save(ctx)
 }
 
 // Status is the state of some backends, as the API shows it.
@@ -260,7 +280,7 @@ func (s *Service) status(include func(Backend) bool) (status Status) {
 }
 
 // draining returns what a pause of a backend still waits for on this node. Hosts counts that itself for a whole route.
-func (s *Service) draining(b Backend, rs records) int {
+func (s *Service) draining(b Backend, rs *records) int {
 	if b.Name == wholeRoute || s.cfg.Answers == nil {
 		return b.InFlight
 	}
@@ -275,7 +295,7 @@ func (s *Service) view(b Backend) View {
 	}
 	v.InFlight = s.draining(b, s.records)
 	for _, r := range s.reports {
-		v.InFlight += r.InFlight[b.key()]
+		v.InFlight += r.InFlight[b.key().String()]
 	}
 	counted := s.cfg.Peers == nil || s.reported.latest(b) == s.records.latest(b)
 	v.State = stateDraining

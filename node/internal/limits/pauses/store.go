@@ -2,92 +2,94 @@ package pauses
 
 import (
 	"context"
-	"errors"
+	"encoding/base64"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// OverridePrefix starts the name under which a record is stored as an override. No host has such a name.
+// A custom store without store.KeyValues cannot hold the table, so it gets a copy of each of this package's records. The
+// copy is the name of an override: OverridePrefix and the record in base64. Releases up to v0.13.0 kept their records in
+// such names with any store (former.go).
+
+// OverridePrefix starts the name of an override that holds a record. No host has such a name.
 const OverridePrefix = "backend@"
 
-// writeTimeout is how long a request waits for its change to be stored.
-const writeTimeout = 10 * time.Second
-
-func loadRecords(ctx context.Context, from store.Overrides) (records, error) {
-	overrides, err := from.Overrides(ctx, time.Now())
+// loadOverrides adds the records that are stored as overrides to the table, and deletes those that it has replaced.
+func (s *Service) loadOverrides(ctx context.Context) error {
+	overrides, err := s.cfg.Store.Overrides(ctx, time.Now())
 	if err != nil {
-		return nil, fmt.Errorf("load paused backends: %w", err)
+		return fmt.Errorf("load paused backends: %w", err)
 	}
-	stored := make(records)
+	former := make(formerRecords)
+	var found []fleetstate.Record
 	for name, o := range overrides {
-		if key, ok := strings.CutPrefix(name, OverridePrefix); ok {
-			stored[key] = record{Paused: o.Paused, At: o.SetAt}
-		}
-	}
-	return stored, nil
-}
-
-// save stores the records that have changed. A write that has started continues after the timeout.
-func (s *Service) save(ctx context.Context, timeout time.Duration) (err error) {
-	waiting, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	done := make(chan error, 1)
-	select {
-	case s.saving <- struct{}{}:
-		go func() {
-			defer func() { <-s.saving }()
-			done <- s.writeChanges(context.WithoutCancel(ctx))
-		}()
-	case <-waiting.Done():
-	}
-	select {
-	case err = <-done:
-	case <-waiting.Done():
-		err = waiting.Err()
-	}
-	var notApplied *fault.Error // from Hosts
-	if err == nil || errors.As(err, &notApplied) {
-		return err
-	}
-	const detail = "the change is in effect, but a restart may undo it until the node can store it"
-	return &fault.Error{Kind: fault.Unavailable, Detail: detail, RetryAfter: time.Second, Err: err}
-}
-
-// writeChanges makes the store match the records. The caller holds the saving slot.
-func (s *Service) writeChanges(ctx context.Context) error {
-	current := s.current()
-	commands := sync.OnceValue(current.limits)
-	for key, r := range current {
-		if r == s.stored[key] {
+		text, ok := strings.CutPrefix(name, OverridePrefix)
+		if !ok {
 			continue
 		}
-		if s.awaitsApply(key, r) {
-			if err := s.applyToHost(ctx, key, r, commands()); err != nil {
-				return err
+		s.copies[name] = true
+		var r fleetstate.Record
+		if encoded, err := base64.RawURLEncoding.DecodeString(text); err == nil && cbor.Unmarshal(encoded, &r) == nil {
+			found = append(found, r)
+		} else {
+			former[text] = formerRecord{Paused: o.Paused, At: o.SetAt}
+		}
+	}
+	if len(s.copies) == 0 {
+		return nil
+	}
+	s.cfg.Table.Merge(s.convert(former)...)
+	if len(former) > 0 { // those releases stored a record after they had applied it
+		for host, c := range readRecords(s.cfg.Table, s.cfg.Region).byHost() {
+			found = append(found, followedKind.record(fanout.Node, host, c, max(c.Pause.At, c.LimitAt)))
+		}
+	}
+	s.cfg.Table.Merge(found...)
+	_ = s.saveCopies(ctx) // a full disk must not keep the node from starting, and follow tries again
+	return nil
+}
+
+// saveCopies stores the copies that the store needs, and then deletes all others. The caller holds the following slot.
+func (s *Service) saveCopies(ctx context.Context) error {
+	needed := make(map[string]bool)
+	if s.cfg.TableInMemory {
+		for _, kind := range append(commandKinds(), followedKind.name()) {
+			for _, r := range s.cfg.Table.All(kind) {
+				r.Writer = fleetstate.Writer{}
+				encoded, _ := cbor.Marshal(r) // a Record always encodes
+				needed[OverridePrefix+base64.RawURLEncoding.EncodeToString(encoded)] = true
 			}
-			s.applied.Store(key, r)
 		}
-		// A store deletes an override without a pause or a limit. The limit, which nothing reads, keeps a resume stored.
-		o := store.Override{Paused: r.Paused, SetAt: r.At, MaxConcurrent: 1}
-		if err := s.cfg.Store.Override(ctx, OverridePrefix+key, o); err != nil {
+	} else if len(s.copies) > 0 {
+		if err := s.cfg.Table.Save(ctx); err != nil {
 			return err
 		}
-		s.stored[key] = r
 	}
-	for key := range s.stored {
-		if _, kept := current[key]; kept {
+	for name := range needed {
+		if s.copies[name] {
 			continue
 		}
-		if err := s.cfg.Store.Override(ctx, OverridePrefix+key, store.Override{}); err != nil {
-			return err
+		// A store deletes an override without a pause or a limit. The limit, which nothing reads, keeps it.
+		if err := s.cfg.Store.Override(ctx, name, store.Override{MaxConcurrent: 1}); err != nil {
+			return fleetstate.NotStored(err)
 		}
-		delete(s.stored, key)
-		s.applied.Delete(key)
+		s.copies[name] = true
+	}
+	for name := range s.copies {
+		if needed[name] {
+			continue
+		}
+		if err := s.cfg.Store.Override(ctx, name, store.Override{}); err != nil {
+			return fleetstate.NotStored(err)
+		}
+		delete(s.copies, name)
 	}
 	return nil
 }

@@ -111,7 +111,7 @@ func (t *Table) firstExchange(ctx context.Context) {
 		asked = t.askMembers(ctx)
 	}
 	for t.cfg.Regions != nil && !c.reachedInformed.Load() {
-		responses, _ := t.exchangeWithAll(ctx, t.cfg.Regions, t.region)
+		responses, _ := t.catchUpWith(ctx, t.cfg.Regions, t.region)
 		if len(responses) > 0 || t.cfg.Regions.AllAsleep() || !mayWait() {
 			break
 		}
@@ -127,7 +127,7 @@ func (t *Table) firstExchange(ctx context.Context) {
 
 // askMembers exchanges with all members, and reports whether there was one to ask.
 func (t *Table) askMembers(ctx context.Context) bool {
-	responses, failed := t.exchangeWithAll(ctx, t.cfg.Members, t.member)
+	responses, failed := t.catchUpWith(ctx, t.cfg.Members, t.member)
 	return len(responses)+len(failed) > 0
 }
 

@@ -1,6 +1,7 @@
 package fleetstate
 
 import (
+	"context"
 	"maps"
 	"sync"
 	"time"
@@ -25,6 +26,18 @@ const (
 	// maxLead keeps a clock that is wildly wrong from moving the times of all records.
 	maxLead = time.Hour
 )
+
+type offsetKey struct{}
+
+// WithClockOffset returns a context for Open that sets the table's clock ahead. The nodes of a test share one clock.
+func WithClockOffset(ctx context.Context, offset time.Duration) context.Context {
+	return context.WithValue(ctx, offsetKey{}, offset)
+}
+
+func clockOf(ctx context.Context) func() time.Time {
+	offset, _ := ctx.Value(offsetKey{}).(time.Duration)
+	return func() time.Time { return time.Now().Add(offset) }
+}
 
 // NodeName identifies a node in the fleet.
 type NodeName struct {

@@ -239,6 +239,13 @@ func (t *Table) send(ctx context.Context, p peer, request message) (message, err
 	return response, err
 }
 
+// Exchange returns once this node and one peer have each other's records. scope is Region for a member, and Fleet for a
+// node of another region.
+func (t *Table) Exchange(ctx context.Context, via exchange.Peers, id string, scope fanout.Scope) error {
+	_, err := t.exchange(ctx, peer{via, id, scope}, false)
+	return err
+}
+
 // exchangeWithAll exchanges with all members or all regions at once. It returns their responses, and the others.
 func (t *Table) exchangeWithAll(
 	ctx context.Context, peers exchange.Peers, peerOf func(id string) peer,

@@ -76,10 +76,58 @@ func (t *Table) markDeleted(r *Record) {
 	}
 }
 
-// Save waits until the store has the changes so far. Its error is a fault. The changes stay in effect, and Run retries.
-func (t *Table) Save(ctx context.Context) error { return t.save(ctx, saveTimeout) }
+// Save waits until the changes so far are durable. Its error is a fault. The changes stay in effect, and Run retries.
+func (t *Table) Save(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
+	defer cancel()
+	if err := t.save(ctx, saveTimeout); err != nil {
+		return err
+	}
+	written := t.written.Load()
+	if t.cfg.Sync == nil || written == t.synced.Load() {
+		return nil
+	}
+	if err := t.cfg.Sync(ctx); err != nil {
+		return NotStored(err)
+	}
+	t.synced.Store(written)
+	return nil
+}
 
-// save is Save with a time limit. A write that has started continues after that.
+// NotStored returns the fault for a change that is in effect, and that the store has failed to write.
+func NotStored(err error) error {
+	const detail = "the change is in effect, but a restart may undo it until the node can store it"
+	return &fault.Error{Kind: fault.Unavailable, Detail: detail, RetryAfter: time.Second, Err: err}
+}
+
+// Migrate moves the pairs with from <= key < to into the table. It deletes them only once their records are stored, so
+// the next start repeats it after a crash, or on a full disk.
+func (t *Table) Migrate(ctx context.Context, from, to string, convert func(store.Pair) ([]Record, error)) error {
+	for next := []byte(from); t.cfg.Store != nil; {
+		pairs, err := t.cfg.Store.ReadPairs(ctx, next, []byte(to), pairsAtOnce)
+		if err != nil || len(pairs) == 0 {
+			return err
+		}
+		next = append(slices.Clone(pairs[len(pairs)-1].Key), 0)
+		var records []Record
+		for i, pair := range pairs {
+			converted, err := convert(pair)
+			if err != nil {
+				return err
+			}
+			records = append(records, converted...)
+			pairs[i].Value = nil
+		}
+		t.Merge(records...)
+		t.change(func() []Record {
+			t.unsaved = append(t.unsaved, pairs...) // the store gets them in order
+			return nil
+		})
+	}
+	return nil
+}
+
+// save writes the changes so far, without a sync. A write that has started continues after the timeout.
 func (t *Table) save(ctx context.Context, timeout time.Duration) (err error) {
 	if len(t.nextUnsaved()) == 0 {
 		return nil
@@ -103,8 +151,7 @@ func (t *Table) save(ctx context.Context, timeout time.Duration) (err error) {
 	if err == nil {
 		return nil
 	}
-	const detail = "the change is in effect, but a restart may undo it until the node can store it"
-	return &fault.Error{Kind: fault.Unavailable, Detail: detail, RetryAfter: time.Second, Err: err}
+	return NotStored(err)
 }
 
 func (t *Table) nextUnsaved() []store.Pair {
@@ -123,6 +170,7 @@ func (t *Table) writeUnsaved(ctx context.Context) error {
 		if err := t.cfg.Store.WritePairs(ctx, pairs); err != nil {
 			return err
 		}
+		t.written.Add(1)
 		t.mu.Lock()
 		t.unsaved = t.unsaved[len(pairs):]
 		if len(t.unsaved) == 0 {
@@ -144,7 +192,7 @@ func (t *Table) keepSaved(ctx context.Context) {
 			t.prune()
 		case <-t.changed:
 		}
-		for t.Save(ctx) != nil && ctxtime.Sleep(ctx, time.Second) { //nolint:revive // the node reports a failing disk
+		for t.save(ctx, saveTimeout) != nil && ctxtime.Sleep(ctx, time.Second) { //nolint:revive // the node reports a failing disk
 		}
 	}
 }

@@ -27,6 +27,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
@@ -73,6 +74,8 @@ type Config struct {
 	Self NodeName
 	// Store may be nil. The node then has only the records of its peers after a restart.
 	Store store.KeyValues
+	// Sync makes the writes to Store outlast a power failure. It may be nil.
+	Sync func(context.Context) error
 	// Members is nil without a cluster, and Regions without other regions.
 	Members Members
 	Regions Regions
@@ -106,8 +109,12 @@ type Table struct {
 	now     func() time.Time
 	clocks  clocks
 	catchUp catchUp
+	v0130   catchUpV0130
 	changed chan struct{} // capacity 1; wakes the saving
 	saving  chan struct{} // a one-slot semaphore that serializes writes to the store
+
+	// written counts the writes to the store, and synced those that Config.Sync has covered.
+	written, synced atomic.Int64
 
 	changing sync.Mutex // serializes changes, so that watchers get them in order; guards watchers; lock it before mu
 	watchers map[Kind][]func([]Record)
@@ -129,7 +136,7 @@ type writerLog struct {
 // Open returns a Table with the stored records. It contacts no node before Run.
 func Open(ctx context.Context, c Config) (*Table, error) {
 	t := &Table{
-		cfg: c, now: time.Now, changed: make(chan struct{}, 1), saving: make(chan struct{}, 1),
+		cfg: c, now: clockOf(ctx), changed: make(chan struct{}, 1), saving: make(chan struct{}, 1),
 		ownLogs:  make(map[fanout.Scope]uint64),
 		watchers: make(map[Kind][]func([]Record)),
 		records:  make(map[Kind]map[string]*Record),
