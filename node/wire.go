@@ -84,7 +84,7 @@ func (n *instance) buildSteps(p *parts, port string) []func(context.Context) err
 		peers.build,
 		// These steps need the queues and the peers.
 		pool.connect, limits.connect, telemetry.connect, models.connect,
-		func(context.Context) error { return e.addBridgesV0130(&p.peers, &p.limits) },
+		func(context.Context) error { return e.addBridgesV0130(&p.peers, &p.limits, &p.models) },
 		control.build,
 		sockets.build,
 		intake.build,

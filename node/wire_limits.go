@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/knownhosts"
@@ -157,28 +157,13 @@ func (senders) Retired(string) bool { return false }
 // addKnownHosts stores and shares the hosts that have responded.
 func (w *limitWiring) addKnownHosts(ctx context.Context) error {
 	hosts := &w.knownHosts
-	if records := w.storage.pairs; records != nil {
-		if err := hosts.Load(ctx, records); err != nil {
-			return fmt.Errorf("read the known hosts: %w", err)
-		}
-		w.register(feature{Name: "known hosts", Run: func(ctx context.Context) error {
-			hosts.KeepSaved(ctx, records)
-			return nil
-		}})
+	if err := hosts.Follow(ctx, w.peers.state); err != nil {
+		return fmt.Errorf("read the known hosts: %w", err)
 	}
-	if w.peers.cluster == nil && w.peers.regions == nil {
-		return nil
-	}
+	flush := func(context.Context) { hosts.Flush(w.peers.state) }
 	w.register(feature{
-		Name:   "sharing of known hosts",
-		Routes: peerRoute(knownhosts.Path, hosts),
-		Run: func(ctx context.Context) error {
-			var sharing sync.WaitGroup
-			sharing.Go(func() { hosts.Share(ctx, w.peers.otherMembers()) })
-			sharing.Go(func() { hosts.Share(ctx, w.peers.otherRegions()) })
-			sharing.Wait()
-			return nil
-		},
+		Name: "known hosts", Stop: flushOnStop(flush),
+		Run: func(ctx context.Context) error { ctxtime.Every(ctx, time.Second, flush); return nil },
 	})
 	return nil
 }

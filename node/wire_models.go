@@ -16,7 +16,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/owners"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/revocation"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -135,20 +134,13 @@ func (w *modelWiring) addRevocations(ctx context.Context) (err error) {
 	if !w.cfg.Auth.enabled() {
 		return nil
 	}
-	if w.revocations, err = revocation.Open(ctx, w.storage.pairs); err != nil {
+	if w.revocations, err = revocation.Open(ctx, w.peers.state); err != nil {
 		return fmt.Errorf("read revoked users: %w", err)
 	}
 	w.reloads.revocations.Store(w.revocations)
-	f := feature{Name: "revocations"}
-	var peers exchange.Peers
-	if w.peers.cluster != nil {
-		peers = w.peers.cluster
-		f.Routes = peerRoute(revocation.PeerPath, w.revocations)
-	}
 	jobs := revocation.Jobs{List: w.jobs.records.List, CancelWaiting: w.jobs.canceller.CancelWaiting}
 	cancelCalls := func(ctx context.Context, user string) error { return w.revocations.CancelCalls(ctx, jobs, user) }
-	f.Run = func(ctx context.Context) error { w.revocations.Run(ctx, peers, cancelCalls); return nil }
-	w.register(f)
+	w.register(feature{Name: "revocations", Run: func(ctx context.Context) error { w.revocations.Run(ctx, cancelCalls); return nil }})
 	if w.storage.replicator != nil {
 		keepCopy := func(ctx context.Context) error { w.revocations.KeepCopy(ctx, w.storage.replicator); return nil }
 		w.register(feature{Name: "revocation copy", Run: keepCopy})

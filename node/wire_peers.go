@@ -15,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/inheritance"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keyorder"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/rebalance"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
@@ -31,6 +32,8 @@ type peerParts struct {
 	// finished tracks the copies that a stop gives to other members.
 	finished membership.FinishedJobs
 	heir     *inheritance.Heir // nil if the store cannot hold jobs
+	// tombstones is nil if the node moves no jobs, or its store cannot delete any.
+	tombstones *rebalance.Tombstones
 	clusterParts
 	regionParts
 }
@@ -63,7 +66,9 @@ func (w *peerWiring) build(ctx context.Context) error {
 	w.jobs.hookRunner.Suspends = func(e job.Entry) bool {
 		return w.mayBeInOtherRegion(w.transport.deliveries, w.jobs.webhooks, e.Lane, e.ID)
 	}
-	for _, add := range []func(context.Context) error{w.addRegions, w.addCluster, w.addTaker, w.loadCensus, w.addInheritance} {
+	for _, add := range []func(context.Context) error{
+		w.addRegions, w.addTombstones, w.addCluster, w.addTaker, w.loadCensus, w.addInheritance,
+	} {
 		if err := add(ctx); err != nil {
 			return err
 		}
@@ -84,6 +89,9 @@ func (w *peerWiring) addTaker(context.Context) (err error) {
 		return nil
 	}
 	importer, _ := w.storage.store.(handoff.Importer)
+	if importer != nil && w.tombstones != nil {
+		importer = w.tombstones.Guard(importer)
+	}
 	w.taker, err = handoff.NewTaker(handoff.TakerConfig{
 		Store: w.storage.store, Copies: importer, Lines: w.lines(), FromPeer: membership.FromPeer, MaxBytes: w.cfg.peerBodyBytes(), Logger: w.deps.Logger,
 		Room: func(bytes int64) error { return cmp.Or(w.checkDraining(), w.storage.gate.Admit(bytes)) },
@@ -226,8 +234,8 @@ func (w *peerWiring) startReplication(ctx context.Context) error {
 		node.Owner, node.Peers, node.Announce = w.cluster.OwnerOfJob, w.cluster, w.keys.Announce
 		node.Census = &w.census
 	}
-	if w.returns != nil {
-		node.Deleted = w.returns.Deleted
+	if w.tombstones != nil {
+		node.Deleted = w.tombstones.Deleted
 	}
 	return w.storage.replicator.Start(ctx, node)
 }

@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"fmt"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/duplicates"
@@ -40,23 +42,49 @@ func (w *peerWiring) addHandoff() (err error) {
 // addFinishedJobs registers the return of finished jobs to their owners.
 func (w *peerWiring) addFinishedJobs(enabled func() bool) {
 	local, ok := w.storage.local.(rebalance.LocalStore)
-	if !ok {
+	if !ok || w.tombstones == nil {
 		return
 	}
 	f := &rebalance.FinishedMover{
 		Cluster: w.cluster, Store: w.storage.store, Local: local, Scheduler: w.jobs.scheduler, Enabled: enabled,
-		Send: w.handoff.SendFinished, Changed: func(context.Context, []job.ID) {}, Returned: w.keys.Rescan,
-		Logger: w.deps.Logger,
-	}
-	if w.storage.replicator != nil {
-		f.Changed = w.storage.replicator.Changed
+		Send: w.handoff.SendFinished, Changed: w.tombstones.Changed, Returned: w.keys.Rescan,
+		Tombstones: w.tombstones, Logger: w.deps.Logger,
 	}
 	w.returns = f
-	w.handoff.ImportWith(f)
+	w.handoff.ImportWith(w.tombstones.Guard(f))
+	w.register(feature{Name: "finished jobs", Run: f.Run, Routes: f.Routes()})
+}
+
+// addTombstones makes the deletion of a job cover its copies at other nodes.
+func (w *peerWiring) addTombstones(ctx context.Context) error {
+	local, canDelete := w.storage.local.(store.Deleter)
+	movesJobs := w.cfg.handsOff() || w.cfg.movesBetweenRegions()
+	if !canDelete || !movesJobs || w.storage.pairs == nil {
+		return nil
+	}
+	t := &rebalance.Tombstones{
+		Table: w.state, Store: w.storage.store, Local: local, MayBeCopied: w.mayBeCopied, Changed: func(context.Context, []job.ID) {},
+	}
+	if w.storage.replicator != nil {
+		t.Changed = w.storage.replicator.Changed
+	}
+	if err := t.Load(ctx); err != nil {
+		return fmt.Errorf("read the tombstones of deleted jobs: %w", err)
+	}
+	w.tombstones = t
 	w.register(feature{
-		Name: "finished jobs", Run: f.Run, Routes: f.Routes(),
-		Configure: func(c *api.Config) { c.Delete = jobDeleter{f, w.storage, w.jobs}.delete },
+		Name: "tombstones", Run: t.Run,
+		Configure: func(c *api.Config) { c.Delete = jobDeleter{t, w.storage, w.jobs}.delete },
 	})
+	return nil
+}
+
+// mayBeCopied is rebalance.Tombstones.MayBeCopied.
+func (w *peerWiring) mayBeCopied(created time.Time) bool {
+	if w.returns != nil && w.returns.MayHaveCopied(created) {
+		return true
+	}
+	return w.failover != nil && w.failover.MovedWithin(time.Since(created))
 }
 
 // addRebalancing registers the return of waiting work to its owners. The handoff runs it.

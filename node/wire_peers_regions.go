@@ -78,7 +78,7 @@ func (w *peerWiring) addRegions(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if w.regionMoves, err = failover.LoadRecords(ctx, w.storage.pairs); err != nil {
+	if w.regionMoves, err = failover.LoadRecords(ctx, w.state, w.storage.pairs); err != nil {
 		return err
 	}
 	// Other regions are usually at private addresses, which AQUIFER_EGRESS may forbid to jobs.
@@ -178,7 +178,7 @@ func (w *peerWiring) addFailover() (err error) {
 		Region: w.cfg.Regions.Self, NodeID: w.cfg.memberID(), Mode: w.cfg.Regions.Failover, Takeover: seconds(w.cfg.Replication.TakeoverSeconds),
 		QueuedTTL: w.cfg.QueuedTTL(), KeyTTL: w.cfg.keyRetention(), CompletedTTL: w.cfg.CompletedTTL(), SharedKeys: w.cfg.claimsKeys(),
 		Records: w.regionMoves, Router: w.regions, Store: w.storage.store, Copies: w.storage.replicator, Cluster: w.cluster, Keys: w.keys,
-		Order: w.jobs.order, Census: &w.census, Backlog: w.jobs.backlog,
+		Order: w.jobs.order, Census: &w.census, Backlog: w.jobs.backlog, MemberProtocol: w.memberProtocol,
 		Taker: w.taker, Holds: w.jobs.holds, Scheduler: w.jobs.scheduler,
 		Unreachable: &reach.Mover{Monitor: w.transport.regionReach, Queues: w.jobs.queueViews}, HasClient: w.jobs.clients.HasWaiter,
 		Paused: w.limits.policy.Paused, HeldJobs: w.heldJobs, LookupIP: w.deps.LookupIP, Logger: w.deps.Logger,

@@ -91,11 +91,11 @@ func (s *Service) checkListed(region string) error {
 func (s *Service) command(ctx context.Context, region string, edit func(*record)) {
 	s.Records.update(region, func(r *record) {
 		edit(r)
-		r.CommandAt, r.Done = after(r.CommandAt), false
+		r.CommandAt, r.Done = max(s.Records.table.Now().UnixMilli(), r.CommandAt+1), false
 	})
 	s.Logger.Info("an operator has changed a region", "region", region, "drained", s.Records.of(region).Drained)
 	s.exchange(ctx)
-	s.logFailure(ctx, s.Records.save(ctx)) // the other nodes have it too
+	s.logFailure(ctx, s.Records.table.Save(ctx)) // the other nodes have it too
 }
 
 // Resume ends the drain of a region. Its jobs stay where they have gone.

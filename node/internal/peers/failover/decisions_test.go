@@ -3,11 +3,14 @@ package failover
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -102,8 +105,22 @@ func TestOnlyWorkThatMeansTheSameElsewhereMoves(t *testing.T) {
 	}
 }
 
+func newRecords(t *testing.T) *Records {
+	table, _ := fleetstate.Open(t.Context(), fleetstate.Config{}) // only a store can fail them
+	rs, _ := LoadRecords(t.Context(), table, nil)
+	return rs
+}
+
+// merge adds what another node's table would send of its records.
+func (rs *Records) merge(others map[string]record) {
+	for region, r := range others {
+		isLocal := func(v fleetstate.Record) bool { return v.Scope == fanout.Node }
+		rs.table.Merge(slices.DeleteFunc(r.versions(region), isLocal)...)
+	}
+}
+
 func TestNodesLaterChangeDoesNotUndoAResume(t *testing.T) {
-	rs, _ := LoadRecords(t.Context(), nil)
+	rs := newRecords(t)
 	rs.merge(map[string]record{"ams": {CommandAt: 20, ChangedAt: 20}})
 	rs.merge(map[string]record{"ams": {Drained: true, Done: true, CommandAt: 10, ChangedAt: 30}})
 	if rs.of("ams").Drained {
@@ -112,7 +129,7 @@ func TestNodesLaterChangeDoesNotUndoAResume(t *testing.T) {
 }
 
 func TestSuccessorFollowsJobsThatHaveMovedTwice(t *testing.T) {
-	rs, _ := LoadRecords(t.Context(), nil)
+	rs := newRecords(t)
 	rs.merge(map[string]record{"ams": {Taken: true, To: "iad"}, "iad": {Drained: true, To: "ord"}, "ord": {To: "ams"}})
 	if got := rs.Successor("ams") + "," + rs.Successor("ord"); got != "ord," {
 		t.Errorf("got %q", got)
@@ -120,7 +137,7 @@ func TestSuccessorFollowsJobsThatHaveMovedTwice(t *testing.T) {
 }
 
 func TestNodeMustDropTakenJobsEvenAfterItsPeerHas(t *testing.T) {
-	rs, _ := LoadRecords(t.Context(), nil)
+	rs := newRecords(t)
 	rs.merge(map[string]record{"ams": {ChangedAt: 30}})
 	rs.merge(map[string]record{"ams": {ChangedAt: 20, TakenAt: 10, DroppedFor: 10}})
 	if r := rs.of("ams"); !r.mustDrop() || r.ChangedAt != 30 {

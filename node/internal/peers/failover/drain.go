@@ -77,12 +77,12 @@ type drain struct {
 	finished *membership.FinishedJobs // tracks the copies at the destination
 }
 
-// drainLoop empties the node for as long as its region is drained. It also stores the records, because both may wait for the disk.
+// drainLoop empties the node for as long as its region is drained. It also stores the origins, because both may wait for the disk.
 func (s *Service) drainLoop(ctx context.Context) {
 	var d drain
 	defer s.setHandingOff(false)
 	for range ctxtime.Rounds(ctx, tick) {
-		s.logFailure(ctx, errors.Join(s.Records.save(ctx), s.Records.origins.save(ctx, s.Records.store)))
+		s.logFailure(ctx, s.Records.origins.save(ctx, s.Records.store))
 		s.chooseDestination(ctx)
 		if r := s.Records.of(s.Region); r.CommandAt != d.CommandAt || r.To != d.To {
 			d = drain{Service: s, record: r, since: time.Now(), finished: &membership.FinishedJobs{Store: s.Store}}

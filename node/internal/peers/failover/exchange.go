@@ -10,7 +10,9 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
@@ -20,7 +22,7 @@ const (
 	askTimeout = 2 * time.Second
 	// statusTTL is how long a status describes its node.
 	statusTTL = 5 * time.Second
-	// repeatInterval is the time between two rounds that only repeat the records, in case a node has missed one.
+	// repeatInterval is the time between two rounds that only repeat the statuses, in case a node has missed the origins.
 	repeatInterval = 30 * time.Second
 )
 
@@ -30,7 +32,6 @@ type nodeName struct{ Region, ID string }
 // status is both the request and the response at statusPath.
 type status struct {
 	From    nodeName
-	Records map[string]record
 	Origins origins
 	// Silence is for how long each other region has not responded to the node.
 	Silence map[string]time.Duration
@@ -42,14 +43,15 @@ type status struct {
 	// Own is the progress of the node's drain, and Total that of its region's.
 	Own, Total progress
 
+	statusV0130
 	receivedAt time.Time
 }
 
 func (s *Service) status() status {
 	st := status{
-		From: nodeName{s.Region, s.NodeID}, Records: s.Records.all(), Silence: s.silence(), HasValkey: s.hasValkey(), Total: s.regionProgress(),
+		From: nodeName{s.Region, s.NodeID}, Silence: s.silence(), HasValkey: s.hasValkey(), Total: s.regionProgress(),
 	}
-	st.Origins = s.Records.origins.observe(st)
+	st.Origins = s.Records.origins.observe(st, s.Records.all())
 	s.locked(func() { st.Own, st.Unheard = s.own, maps.Clone(s.unheard) })
 	switch {
 	case s.Ready() != nil:
@@ -83,12 +85,12 @@ func (s *Service) silence() map[string]time.Duration {
 
 func (s *Service) serveStatus(_ context.Context, st status) (status, error) {
 	s.receive(st)
-	return s.status(), nil
+	return s.withRecordsV0130(s.status(), st.Protocol), nil
 }
 
 func (s *Service) receive(st status) {
-	s.Records.origins.observe(st)
-	s.Records.merge(st.Records)
+	s.mergeRecordsV0130(st)
+	s.Records.origins.observe(st, s.Records.all())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st.receivedAt = time.Now()
@@ -131,23 +133,18 @@ func (s *Service) respondingNodes() []redirect.Node {
 	return slices.Concat(slices.Collect(maps.Values(s.Router.Responding()))...)
 }
 
-// exchange exchanges statuses with all nodes that respond. It returns the other regions that it has reached.
+// exchange exchanges the records and statuses with all nodes that respond. It returns the other regions that it has reached.
 func (s *Service) exchange(ctx context.Context) (reached map[string]bool) {
 	reached, own := make(map[string]bool), s.status()
 	var asking sync.WaitGroup
 	for _, id := range s.members().PeerIDs() {
 		asking.Go(func() {
-			if st, err := ask[status](ctx, s.members(), id, statusPath, own); err == nil {
-				s.receive(st)
-			}
+			_ = s.exchangeWith(ctx, peer{s.members(), id, fanout.Region, s.MemberProtocol(id)}, own) // only regions count
 		})
 	}
 	for _, node := range s.respondingNodes() {
 		asking.Go(func() {
-			st, err := ask[status](ctx, oneNode{s.regions(), node}, node.Region, statusPath, own)
-			if err == nil {
-				s.receive(st)
-			}
+			err := s.exchangeWith(ctx, peer{oneNode{s.regions(), node}, node.Region, fanout.Fleet, node.Protocol}, own)
 			if err == nil || errors.Is(err, errors.ErrUnsupported) {
 				s.locked(func() { reached[node.Region] = true })
 			}
@@ -155,6 +152,34 @@ func (s *Service) exchange(ctx context.Context) (reached map[string]bool) {
 	}
 	asking.Wait()
 	return reached
+}
+
+// peer is a member, or a node of another region. scope is that of fleetstate.Table.Exchange.
+type peer struct {
+	via      exchange.Peers
+	id       string
+	scope    fanout.Scope
+	protocol protocol.Version
+}
+
+// exchangeWith does not leave the records to the table's own rounds, because jobs may move only once each node has them.
+func (s *Service) exchangeWith(ctx context.Context, p peer, own status) error {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	if p.protocol.Has(protocol.Table) {
+		err := s.Records.table.Exchange(ctx, p.via, p.id, p.scope)
+		switch {
+		case errors.Is(err, errors.ErrUnsupported): // a load balancer has chosen a node of v0.13.0
+			p.protocol = protocol.Oldest
+		case err != nil:
+			return err
+		}
+	}
+	st, err := call[status](ctx, p.via, p.id, statusPath, s.withRecordsV0130(own, p.protocol))
+	if err == nil {
+		s.receive(st)
+	}
+	return err
 }
 
 // oneNode is a region whose requests all go to one of its nodes.

@@ -19,6 +19,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/ordering"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
@@ -51,13 +52,15 @@ type Config struct {
 	Allowed                         Domains
 
 	Records *Records
-	Census  *census.Table
-	Router  *redirect.Router
-	Store   store.Store
-	Copies  *replication.Replicator // nil without replication
-	Cluster *membership.Cluster     // nil without a cluster
-	Keys    *keylookup.Service      // likewise
-	Order   *ordering.Sequencer     // nil if the store has no order keys
+	// MemberProtocol returns the protocol version of a member.
+	MemberProtocol func(id string) protocol.Version
+	Census         *census.Table
+	Router         *redirect.Router
+	Store          store.Store
+	Copies         *replication.Replicator // nil without replication
+	Cluster        *membership.Cluster     // nil without a cluster
+	Keys           *keylookup.Service      // likewise
+	Order          *ordering.Sequencer     // nil if the store has no order keys
 
 	Taker     *handoff.Taker
 	Holds     *handoff.Holds

@@ -59,12 +59,12 @@ func latestOf(a, b map[string]int64) map[string]int64 {
 	return merged
 }
 
-// observe adds what a status shows, and returns the result.
-func (l *originLog) observe(st status) origins {
+// observe adds what a status and the records show, and returns the result.
+func (l *originLog) observe(st status, records map[string]record) origins {
 	known, seen := l.merge(st.Origins), origins{make(map[string]int64), make(map[string]int64)}
 	name := st.From.Region + membership.RegionSeparator + st.From.ID
 	seen.Nodes[name] = cmp.Or(known.Nodes[name], time.Now().UnixMilli())
-	for _, r := range st.Records {
+	for _, r := range records {
 		if r.To != "" {
 			seen.Receivers[r.To] = max(seen.Receivers[r.To], r.ChangedAt)
 		}
@@ -103,7 +103,7 @@ func (s *Service) Receivers(d time.Duration) (regions []string, acceptedBefore t
 	if !own.movedWithin(d) {
 		return nil, acceptedBefore
 	}
-	known := s.Records.origins.observe(status{From: nodeName{s.Region, s.NodeID}, Records: s.Records.all()})
+	known := s.Records.origins.observe(status{From: nodeName{s.Region, s.NodeID}}, s.Records.all())
 	for region, at := range known.Receivers {
 		r := s.Records.of(region)
 		emptied := r.vacated() && r.Done

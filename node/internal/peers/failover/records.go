@@ -11,11 +11,25 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fxamacker/cbor/v2"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// storeKey holds the records as a JSON object.
-const storeKey = "region-moves"
+// A region's record is three in the table, because its parts are ordered separately. The key of each is the region.
+const (
+	// moveKind has the time CommandAt, and a move as its value.
+	moveKind fleetstate.Kind = "region move"
+	// takeoverKind has the time TakenAt, and no value.
+	takeoverKind fleetstate.Kind = "region takeover"
+	// droppedKind has the time DroppedFor, and stays on its node.
+	droppedKind fleetstate.Kind = "dropped takeover"
+)
+
+// formerKey is the pair in which releases up to v0.13.0 have stored the records as a JSON object.
+const formerKey = "region-moves"
 
 // settleTime is how long after a record's last change its jobs may still be moving.
 const settleTime = time.Minute
@@ -41,8 +55,27 @@ type record struct {
 	learnedAt time.Time
 }
 
-func (r record) newerThan(other record) bool {
-	return cmp.Or(cmp.Compare(r.CommandAt, other.CommandAt), cmp.Compare(r.ChangedAt, other.ChangedAt), cmp.Compare(r.To, other.To)) > 0
+// move is the value of moveKind. The table orders the versions with one time by their bytes, and so by ChangedAt.
+type move struct {
+	ChangedAt int64  `cbor:"1,keyasint"`
+	To        string `cbor:"2,keyasint"`
+	Drained   bool   `cbor:"3,keyasint"`
+	All       bool   `cbor:"4,keyasint"`
+	Taken     bool   `cbor:"5,keyasint"`
+	Done      bool   `cbor:"6,keyasint"`
+}
+
+// versions returns the table's records for a region's.
+func (r record) versions(region string) []fleetstate.Record {
+	value, _ := cbor.Marshal(move{r.ChangedAt, r.To, r.Drained, r.All, r.Taken, r.Done}) // it always encodes
+	all := []fleetstate.Record{{Kind: moveKind, Key: region, Scope: fanout.Fleet, Time: r.CommandAt, Value: value}}
+	if r.TakenAt != 0 {
+		all = append(all, fleetstate.Record{Kind: takeoverKind, Key: region, Scope: fanout.Fleet, Time: r.TakenAt})
+	}
+	if r.DroppedFor != 0 {
+		all = append(all, fleetstate.Record{Kind: droppedKind, Key: region, Scope: fanout.Node, Time: r.DroppedFor})
+	}
+	return all
 }
 
 func (r record) mustDrop() bool { return r.TakenAt > r.DroppedFor }
@@ -61,26 +94,56 @@ func (r record) movedWithin(d time.Duration) bool {
 
 // Records holds the record of each region. It is safe for concurrent use.
 type Records struct {
-	store   store.KeyValues
-	current atomic.Pointer[map[string]record] // the map is immutable
-	mu      sync.Mutex                        // serializes changes
-	origins originLog
+	table *fleetstate.Table
+	// current is written only by the table's watcher. The map is immutable.
+	current atomic.Pointer[map[string]record]
+	mu      sync.Mutex // serializes this node's changes
 
-	saving sync.Mutex // guards saved
-	saved  *map[string]record
+	store   store.KeyValues // for the origins; may be nil
+	origins originLog
 }
 
-// LoadRecords returns the records of the previous process. With a nil store, a node has only those of other nodes.
-func LoadRecords(ctx context.Context, s store.KeyValues) (*Records, error) {
-	all := make(map[string]record)
-	rs := &Records{store: s, saved: &all}
-	if s != nil {
-		if err := cmp.Or(readJSON(ctx, s, storeKey, &all), readJSON(ctx, s, originsKey, &rs.origins.current)); err != nil {
-			return nil, fmt.Errorf("read the drained regions: %w", err)
+// LoadRecords returns the records in a table. s may be nil.
+func LoadRecords(ctx context.Context, t *fleetstate.Table, s store.KeyValues) (*Records, error) {
+	rs := &Records{table: t, store: s}
+	rs.current.Store(&map[string]record{})
+	for _, kind := range []fleetstate.Kind{moveKind, takeoverKind, droppedKind} {
+		t.Watch(kind, rs.refresh)
+	}
+	err := t.Migrate(ctx, formerKey, formerKey+"\x00", convertFormer)
+	if err == nil && s != nil {
+		err = readJSON(ctx, s, originsKey, &rs.origins.current)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the drained regions: %w", err)
+	}
+	return rs, nil
+}
+
+func convertFormer(pair store.Pair) (all []fleetstate.Record, _ error) {
+	var former map[string]record
+	err := json.Unmarshal(pair.Value, &former)
+	for region, r := range former {
+		all = append(all, r.versions(region)...)
+	}
+	return all, err
+}
+
+// refresh reads the records of the regions that have changed.
+func (rs *Records) refresh(changed []fleetstate.Record) {
+	next := maps.Clone(rs.all())
+	for _, c := range changed {
+		command, _ := rs.table.Get(moveKind, c.Key)
+		takeover, _ := rs.table.Get(takeoverKind, c.Key)
+		dropped, _ := rs.table.Get(droppedKind, c.Key)
+		var m move
+		_ = cbor.Unmarshal(command.Value, &m) // it may not have arrived yet
+		next[c.Key] = record{
+			Drained: m.Drained, All: m.All, Taken: m.Taken, To: m.To, Done: m.Done, CommandAt: command.Time, ChangedAt: m.ChangedAt,
+			TakenAt: takeover.Time, DroppedFor: dropped.Time, learnedAt: time.Now(),
 		}
 	}
-	rs.current.Store(&all)
-	return rs, nil
+	rs.current.Store(&next)
 }
 
 func readJSON(ctx context.Context, from store.KeyValues, key string, into any) error {
@@ -103,58 +166,21 @@ func (rs *Records) all() map[string]record { return *rs.current.Load() }
 
 func (rs *Records) of(region string) record { return rs.all()[region] }
 
-// merge keeps the newer version of each record.
-func (rs *Records) merge(others map[string]record) {
-	rs.mu.Lock()
-	defer rs.mu.Unlock()
-	for region, r := range others {
-		old := rs.of(region)
-		next := old
-		if r.newerThan(old) {
-			next = r
-		}
-		if next.TakenAt, next.DroppedFor = max(old.TakenAt, r.TakenAt), old.DroppedFor; next != old {
-			rs.set(region, next)
-		}
-	}
-}
-
 // update makes a new version of a record, unless edit leaves it unchanged.
 func (rs *Records) update(region string, edit func(*record)) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	old := rs.of(region)
 	next := old
-	if edit(&next); next != old {
+	edit(&next)
+	if next != old {
 		next.ChangedAt = after(old.ChangedAt)
-		rs.set(region, next)
+		rs.table.Merge(next.versions(region)...)
 	}
 }
 
 // after returns the time in Unix ms, or a later one if another node's clock was ahead.
 func after(previous int64) int64 { return max(time.Now().UnixMilli(), previous+1) }
-
-func (rs *Records) set(region string, r record) {
-	next := maps.Clone(rs.all())
-	r.learnedAt = time.Now()
-	next[region] = r
-	rs.current.Store(&next)
-}
-
-// save stores the records if they have changed.
-func (rs *Records) save(ctx context.Context) error {
-	rs.saving.Lock()
-	defer rs.saving.Unlock()
-	current := rs.current.Load()
-	if rs.store == nil || current == rs.saved {
-		return nil
-	}
-	err := writeJSON(ctx, rs.store, storeKey, current)
-	if err == nil {
-		rs.saved = current
-	}
-	return err
-}
 
 // Successor implements redirect.Config.Successor. That region may have passed the jobs on in turn.
 func (rs *Records) Successor(region string) (to string) {

@@ -30,17 +30,17 @@ const (
 // LocalStore is a store without replication that has the optional interfaces which FinishedMover needs.
 type LocalStore interface {
 	store.Indexer
-	store.KeyValues
 	handoff.Importer
 }
 
 // FinishedMover keeps each finished job on one node, the owner of its tenant. It is safe for concurrent use. Its exported
 // fields are set before Run.
 type FinishedMover struct {
-	Cluster   *membership.Cluster
-	Store     store.Store
-	Local     LocalStore
-	Scheduler *agenda.Agenda
+	Cluster    *membership.Cluster
+	Store      store.Store
+	Local      LocalStore
+	Scheduler  *agenda.Agenda
+	Tombstones *Tombstones
 	// Enabled reports whether the node gives and takes jobs at present.
 	Enabled func() bool
 	// Send copies jobs to a member, and returns how many it has stored.
@@ -58,24 +58,22 @@ type FinishedMover struct {
 	mu sync.Mutex // guards the fields below, and is held while confirmed jobs are deleted
 	// leaving holds the jobs that this node deletes once their owner has confirmed them.
 	leaving map[job.ID]bool
-	unsent  []store.Pair // the tombstones that are new since the last round
 }
 
 // Routes returns the routes for peers.
 func (f *FinishedMover) Routes() []mux.Route {
-	return []mux.Route{
-		{Pattern: "POST " + confirmPath, Access: mux.Peer, Handler: http.HandlerFunc(f.serveConfirm)},
-		{Pattern: "POST " + tombstonesPath, Access: mux.Peer, Handler: http.HandlerFunc(f.serveTombstones)},
-	}
+	return []mux.Route{{Pattern: "POST " + confirmPath, Access: mux.Peer, Handler: http.HandlerFunc(f.serveConfirm)}}
 }
 
-// Run returns finished jobs and spreads tombstones until ctx ends. A scan follows a change of the members at once,
+// MayHaveCopied reports whether jobs may have been copied to or from this node since a time.
+func (f *FinishedMover) MayHaveCopied(since time.Time) bool {
+	return since.UnixMilli() <= f.copiedAt.Load()
+}
+
+// Run returns finished jobs until ctx ends. A scan follows a change of the members at once,
 // because a member that has returned may have stale originals.
 func (f *FinishedMover) Run(ctx context.Context) error {
-	var spreading sync.WaitGroup
-	defer spreading.Wait()
 	f.copiedAt.Store(time.Now().UnixMilli())
-	spreading.Go(func() { f.spreadTombstones(ctx) })
 	var before []string
 	var earliest, due time.Time
 	var retry time.Duration

@@ -3,137 +3,172 @@ package rebalance
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
-	"github.com/fxamacker/cbor/v2"
-
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
-	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// tombstonesPath is the route at which a node learns of the jobs that clients have deleted.
-const tombstonesPath = "/internal/cluster/tombstones"
-
-// A tombstone is a store.Pair. Its key is tombstonePrefix and a job's ID, and its value the job's expiry in Unix ms.
 const (
-	tombstonePrefix = "deleted/"
-	tombstonesEnd   = "deleted0"
+	// tombstoneKind has a record without a value for each deleted job, until that would have expired. Its key is the job's
+	// ID, and its time the expiry.
+	tombstoneKind fleetstate.Kind = "deleted job"
+	// Releases up to v0.13.0 have stored a pair: formerPrefix and the ID, and the expiry in Unix ms.
+	formerPrefix = "deleted/"
+	formerEnd    = "deleted0"
 	// maxSkew is how far ahead the clock in a job's ID may be.
 	maxSkew = time.Minute
 )
 
-// Delete implements store.Deleter for clients. It leaves a tombstone for each job that is old enough to have a copy on
-// the disk of an absent member.
-func (f *FinishedMover) Delete(ctx context.Context, ids []job.ID) error {
-	var tombstones []store.Pair
-	for _, id := range ids {
-		if id.Time().Add(-maxSkew).UnixMilli() > f.copiedAt.Load() {
-			continue
-		}
-		if s, err := f.Store.Get(ctx, id); err == nil && store.NewHanded(s, nil).Finished() {
-			expiry := strconv.AppendInt(nil, s.State.ExpiresAt, 10)
-			tombstones = append(tombstones, store.Pair{Key: []byte(tombstonePrefix + id.String()), Value: expiry})
-		}
-	}
-	f.mu.Lock()
-	f.unsent = append(f.unsent, tombstones...)
-	f.mu.Unlock()
-	return f.record(ctx, tombstones, ids)
+func tombstone(id job.ID, expiresAt int64) fleetstate.Record {
+	expiresAt = max(expiresAt, 1) // 0 would never expire
+	return fleetstate.Record{Kind: tombstoneKind, Key: id.String(), Scope: fanout.Fleet, Time: expiresAt, Expires: expiresAt}
 }
 
-// record stores tombstones and deletes jobs. A full disk does not prevent the deletion, which frees space.
-func (f *FinishedMover) record(ctx context.Context, tombstones []store.Pair, ids []job.ID) (err error) {
+func convertFormer(p store.Pair) ([]fleetstate.Record, error) {
+	text, ok := strings.CutPrefix(string(p.Key), formerPrefix)
+	id, err := job.ParseID(text)
+	if !ok || err != nil {
+		return nil, errors.New("a key must be " + formerPrefix + " and a job ID, got " + strconv.Quote(text))
+	}
+	expiresAt, _ := strconv.ParseInt(string(p.Value), 10, 64) // an invalid one has expired
+	return []fleetstate.Record{tombstone(id, expiresAt)}, nil
+}
+
+// Tombstones keeps deleted jobs from returning with the disk of an absent node, in any region. It is safe for concurrent
+// use. Its exported fields are set before Load.
+type Tombstones struct {
+	Table *fleetstate.Table
+	Store store.Store
+	Local store.Deleter
+	// MayBeCopied reports whether another node may have a copy of a job that was created at a time.
+	MayBeCopied func(created time.Time) bool
+	// Changed updates the replicated copies of jobs that were deleted through Local.
+	Changed func(context.Context, []job.ID)
+
+	arrived chan struct{} // capacity 1; wakes Run
+
+	mu        sync.Mutex // guards unchecked
+	unchecked []job.ID   // the jobs with a tombstone that the store may still have, the latest last
+}
+
+// Load reads the stored tombstones. Run checks those too, because a crash may have come before the deletion.
+func (t *Tombstones) Load(ctx context.Context) error {
+	t.arrived = make(chan struct{}, 1)
+	t.Table.Watch(tombstoneKind, func(changed []fleetstate.Record) {
+		var ids []job.ID
+		for _, r := range changed {
+			if id, err := job.ParseID(r.Key); err == nil {
+				ids = append(ids, id)
+			}
+		}
+		t.check(ids)
+	})
+	return t.Table.Migrate(ctx, formerPrefix, formerEnd, convertFormer)
+}
+
+// check has Run look for jobs in the store.
+func (t *Tombstones) check(ids []job.ID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.unchecked = append(t.unchecked, ids...)
+	chans.Notify(t.arrived)
+}
+
+// Delete implements store.Deleter for clients. It leaves a tombstone for each job that may have a copy. A full disk does
+// not prevent the deletion, which frees space.
+func (t *Tombstones) Delete(ctx context.Context, ids []job.ID) error {
+	var tombstones []fleetstate.Record
+	for _, id := range ids {
+		if !t.MayBeCopied(id.Time().Add(-maxSkew)) {
+			continue
+		}
+		if s, err := t.Store.Get(ctx, id); err == nil && store.NewHanded(s, nil).Finished() {
+			tombstones = append(tombstones, tombstone(id, s.State.ExpiresAt))
+		}
+	}
 	if len(tombstones) > 0 {
-		err = f.Local.WritePairs(ctx, tombstones)
+		t.Table.Merge(tombstones...)
+		if err := t.Table.Save(ctx); err != nil && !errors.Is(err, store.ErrFull) {
+			return err
+		}
 	}
-	if err != nil && !errors.Is(err, store.ErrFull) {
-		return err
-	}
-	return f.Local.Delete(ctx, ids)
+	return t.Local.Delete(ctx, ids)
 }
 
 // Deleted reports whether a job has a tombstone.
-func (f *FinishedMover) Deleted(ctx context.Context, id job.ID) bool {
-	key := tombstonePrefix + id.String()
-	found, _ := f.Local.ReadPairs(ctx, []byte(key), []byte(key+"\x00"), 1) // after an error, the job stays
-	return len(found) > 0
+func (t *Tombstones) Deleted(id job.ID) bool {
+	_, found := t.Table.Get(tombstoneKind, id.String())
+	return found
 }
 
-// spreadTombstones sends new tombstones to the peers, and all of them to a peer that may have missed some.
-func (f *FinishedMover) spreadTombstones(ctx context.Context) {
-	var upToDate []string
-	for range ctxtime.Rounds(ctx, tick) {
-		f.mu.Lock()
-		unsent := f.unsent
-		f.unsent = nil
-		f.mu.Unlock()
-		upToDate = slices.DeleteFunc(f.Cluster.ServingPeers(), func(peer string) bool {
-			if slices.Contains(upToDate, peer) {
-				return f.sendTombstones(ctx, peer, unsent) != nil
-			}
-			return f.sendAllTombstones(ctx, peer) != nil
-		})
-	}
-}
-
-func (f *FinishedMover) sendTombstones(ctx context.Context, peer string, tombstones []store.Pair) error {
-	for page := range slices.Chunk(tombstones, batchJobs) {
-		if _, err := f.post(ctx, peer, tombstonesPath, page); err != nil {
-			return err
+// Run deletes the node's copies of the jobs that get a tombstone, until ctx ends.
+func (t *Tombstones) Run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		ids := t.takeUnchecked()
+		if len(ids) == 0 {
+			chans.Await(ctx, t.arrived)
+			continue
+		}
+		if t.deleteCopies(ctx, ids) != nil {
+			t.check(ids)
+			ctxtime.Sleep(ctx, tick)
 		}
 	}
 	return nil
 }
 
-// sendAllTombstones also removes those whose jobs have expired everywhere.
-func (f *FinishedMover) sendAllTombstones(ctx context.Context, peer string) error {
-	for from := []byte(tombstonePrefix); ; {
-		page, err := f.Local.ReadPairs(ctx, from, []byte(tombstonesEnd), batchJobs)
-		if err != nil || len(page) == 0 {
-			return err
-		}
-		from = append(slices.Clone(page[len(page)-1].Key), 0)
-		var expired []store.Pair
-		page = slices.DeleteFunc(page, func(p store.Pair) bool {
-			expiry, _ := strconv.ParseInt(string(p.Value), 10, 64) // an invalid one has expired
-			isOver := expiry < time.Now().UnixMilli()
-			if isOver {
-				expired = append(expired, store.Pair{Key: p.Key})
-			}
-			return isOver
-		})
-		if err := errors.Join(f.record(ctx, expired, nil), f.sendTombstones(ctx, peer, page)); err != nil {
-			return err
-		}
+func (t *Tombstones) takeUnchecked() []job.ID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	rest := max(len(t.unchecked)-batchJobs, 0)
+	ids := slices.Clone(t.unchecked[rest:])
+	t.unchecked = t.unchecked[:rest]
+	if rest == 0 {
+		t.unchecked = nil // frees the array
 	}
+	return ids
 }
 
-// serveTombstones serves tombstonesPath. The node stores the tombstones too, because a third node may send it the jobs.
-func (f *FinishedMover) serveTombstones(w http.ResponseWriter, r *http.Request) {
-	var tombstones []store.Pair
-	err := cbor.NewDecoder(r.Body).Decode(&tombstones)
-	var ids []job.ID
-	for _, p := range tombstones {
-		text, ok := strings.CutPrefix(string(p.Key), tombstonePrefix)
-		id, invalid := job.ParseID(text)
-		if !ok || invalid != nil {
-			err = errors.New("a key must be " + tombstonePrefix + " and a job ID, got " + strconv.Quote(text))
-		} else if _, absent := f.Store.Get(r.Context(), id); absent == nil && !slices.Contains(ids, id) {
-			ids = append(ids, id)
+func (t *Tombstones) deleteCopies(ctx context.Context, ids []job.ID) error {
+	var here []job.ID
+	for _, id := range ids {
+		if _, err := t.Store.Get(ctx, id); err == nil && !slices.Contains(here, id) {
+			here = append(here, id)
 		}
 	}
-	if err != nil {
-		httpjson.Error(w, http.StatusBadRequest, "the tombstones cannot be read: "+err.Error())
-		return
+	if len(here) == 0 {
+		return nil
 	}
-	defer f.Changed(r.Context(), ids)
-	if err := f.record(r.Context(), tombstones, ids); err != nil {
-		httpjson.Error(w, http.StatusServiceUnavailable, err.Error())
+	defer t.Changed(ctx, here)
+	return t.Local.Delete(ctx, here)
+}
+
+// Guard returns an Importer that leaves out the jobs with a tombstone.
+func (t *Tombstones) Guard(next handoff.Importer) handoff.Importer { return guardedImporter{t, next} }
+
+type guardedImporter struct {
+	tombstones *Tombstones
+	next       handoff.Importer
+}
+
+func (g guardedImporter) Import(ctx context.Context, copies []store.Handed) (int, error) {
+	isDeleted := func(h store.Handed) bool { return g.tombstones.Deleted(h.Job.ID) }
+	copies = slices.DeleteFunc(slices.Clone(copies), isDeleted)
+	added, err := g.next.Import(ctx, copies)
+	for _, h := range copies {
+		if isDeleted(h) { // its tombstone has arrived meanwhile
+			g.tombstones.check([]job.ID{h.Job.ID})
+		}
 	}
+	return added, err
 }

@@ -127,7 +127,7 @@ func (f *FinishedMover) serveConfirm(w http.ResponseWriter, r *http.Request) {
 	for i, v := range versions {
 		f.keep(v.ID)
 		here, ok := f.versionHere(r.Context(), v.ID)
-		covered[i] = ok && here.covers(v) || !ok && f.Deleted(r.Context(), v.ID)
+		covered[i] = ok && here.covers(v) || !ok && f.Tombstones.Deleted(v.ID)
 	}
 	if !f.Enabled() {
 		httpjson.Error(w, http.StatusServiceUnavailable, "the node takes no finished jobs at present")
@@ -136,12 +136,12 @@ func (f *FinishedMover) serveConfirm(w http.ResponseWriter, r *http.Request) {
 	httpjson.Write(w, http.StatusOK, covered)
 }
 
-// Import implements handoff.Importer for the jobs of peers. It skips those that a client has deleted, and replaces a
-// local copy that lacks a change. The sender still has the job, so the replacement need not be atomic.
+// Import implements handoff.Importer for the jobs of peers. It replaces a local copy that lacks a change.
+// The sender still has the job, so the replacement need not be atomic.
 func (f *FinishedMover) Import(ctx context.Context, copies []store.Handed) (int, error) {
 	f.copiedAt.Store(time.Now().UnixMilli())
 	defer f.arrived.Store(true)
-	copies = slices.DeleteFunc(slices.Clone(copies), func(h store.Handed) bool { return f.Deleted(ctx, h.Job.ID) })
+	copies = slices.Clone(copies)
 	var stale []job.ID
 	for i, h := range copies {
 		f.keep(h.Job.ID)

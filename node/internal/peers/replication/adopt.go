@@ -122,7 +122,7 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[s
 			stored = append(stored, c.Job.ID)
 		case errors.Is(err, store.ErrNotFound) && r.checkpoints.covers(c):
 			gone = append(gone, r.withdrawal(opDiscard, c.Handed)) // the previous process may have rejected the job
-		case errors.Is(err, store.ErrNotFound) && r.node.Deleted != nil && r.node.Deleted(ctx, c.Job.ID):
+		case errors.Is(err, store.ErrNotFound) && r.node.Deleted != nil && r.node.Deleted(c.Job.ID):
 			gone = append(gone, write{op: opDiscard, id: c.Job.ID})
 		default:
 			absent = append(absent, c)

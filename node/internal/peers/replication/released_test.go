@@ -14,7 +14,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
-	"github.com/aquifer-fleet/aquifer/node/internal/routes/revocation"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
 )
 
@@ -134,7 +133,7 @@ func checkReleasedUsers(t *testing.T, fixtures string) {
 	r := releasedReplicator(t, fixtures)
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
-	users, _ := revocation.Open(ctx, nil)
+	users := usersOfAnEmptyDisk(ctx)
 	users.KeepCopy(ctx, oneWrite{r, stop})
 	if !users.EndsCall("bob", 1) {
 		t.Error("a node without Bob's token has not revoked him")

@@ -90,7 +90,7 @@ type Node struct {
 	// Interrupted gets the adopted jobs whose attempt was in flight.
 	Interrupted recovery.Reporter
 	// Deleted reports whether a client has deleted a job while another node held its copy. It may be nil.
-	Deleted func(ctx context.Context, id job.ID) bool
+	Deleted func(id job.ID) bool
 }
 
 // Replicator keeps the copies of one node's jobs, and takes over the jobs of other nodes. It is safe for concurrent use.

@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/revocation"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 )
 
 // oneWrite ends KeepCopy after its first write.
@@ -21,6 +22,12 @@ type oneWrite struct {
 func (c oneWrite) WriteUsers(ctx context.Context, users []byte, ttl time.Duration) error {
 	defer c.stop()
 	return c.Replicator.WriteUsers(ctx, users, ttl)
+}
+
+func usersOfAnEmptyDisk(ctx context.Context) *revocation.List {
+	table, _ := fleetstate.Open(ctx, fleetstate.Config{}) // only a store can fail them
+	users, _ := revocation.Open(ctx, table)
+	return users
 }
 
 func TestNodeOnAnEmptyDiskRevokesOnlyItsOwnEarlierUsers(t *testing.T) {
@@ -36,7 +43,7 @@ func TestNodeOnAnEmptyDiskRevokesOnlyItsOwnEarlierUsers(t *testing.T) {
 			t.Fatal(err)
 		}
 		ctx, stop := context.WithCancel(t.Context())
-		users, _ := revocation.Open(ctx, nil)
+		users := usersOfAnEmptyDisk(ctx)
 		users.SetUsers(map[string]bool{start.user: true}, time.Now())
 		users.KeepCopy(ctx, oneWrite{r, stop})
 		r.Close()

@@ -7,7 +7,6 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
@@ -41,14 +40,13 @@ func (l *List) restore(ctx context.Context, c Copy) error {
 	if err := cbor.Unmarshal(value, &earlier); err != nil {
 		return err
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	known, lost := l.snapshot(), make(records)
 	for user, r := range earlier {
-		if _, known := l.users[user]; !known {
+		if _, ok := known[user]; !ok {
 			r.RevokedAt = cmp.Or(r.RevokedAt, time.Now().UnixMilli())
-			l.users[user] = r
+			lost[user] = r
 		}
 	}
-	chans.Notify(l.changed)
+	l.table.Merge(lost.revocations()...)
 	return nil
 }

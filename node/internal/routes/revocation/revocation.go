@@ -2,31 +2,40 @@
 //
 // A node revokes only a user whose token it has had, because a token that it lacks may be new. It stores its users, and so notices a
 // token that was removed while it was down. A revocation covers the work accepted until then: an API token may still act for the user.
-// The members of a cluster reload one after another and forward work meanwhile, so they share the latest time.
+// The members of a cluster reload one after another and forward work meanwhile, so they share the latest time, through the
+// replicated table. A node that still has a token of the user ignores that record.
+//
+// Revocations stay in their region. Another region may have other token files, and one name may stand for another user
+// there. If that user has no token of their own, nothing would keep the record from cancelling their work.
 package revocation
 
 import (
 	"context"
 	"maps"
-	"net/http"
 	"sync"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// PeerPath is the route at which members exchange revocations.
-const PeerPath = "/internal/revocations"
+const (
+	// revokedKind has a record for each revoked user, with the time of the revocation. Its value is record.UserToken.
+	revokedKind fleetstate.Kind = "revocation"
+	// usersKind is the one record, without a key, of the users whose tokens this node has. Its value is the argument of SetUsers.
+	usersKind fleetstate.Kind = "token users"
+	// formerKey is the pair in which releases up to v0.13.0 have stored the records as CBOR.
+	formerKey = "revocations"
+)
 
 const (
-	storeKey = "revocations"
 	// retention outlasts a queued call or a batch.
 	retention = 31 * 24 * time.Hour
-	// syncInterval is how often Run repeats the exchange and a step that has failed. It also limits one exchange.
+	// syncInterval is how often Run repeats a step that has failed.
 	syncInterval = 10 * time.Second
 )
 
@@ -40,27 +49,76 @@ type record struct {
 
 type records map[string]record
 
+// revocations returns the table's records for the revoked users.
+func (rs records) revocations() (all []fleetstate.Record) {
+	for user, r := range rs {
+		if r.RevokedAt == 0 {
+			continue
+		}
+		value, _ := cbor.Marshal(r.UserToken) // a bool always encodes
+		all = append(all, fleetstate.Record{
+			Kind: revokedKind, Key: user, Scope: fanout.Region, Time: r.RevokedAt,
+			Expires: r.RevokedAt + retention.Milliseconds(), Value: value,
+		})
+	}
+	return all
+}
+
+func usersRecord(users map[string]bool) fleetstate.Record {
+	value, _ := cbor.Marshal(users) // texts and bools always encode
+	return fleetstate.Record{Kind: usersKind, Scope: fanout.Node, Value: value}
+}
+
 // List holds the users of a node. It is safe for concurrent use.
 type List struct {
-	store   store.KeyValues // may be nil
+	table   *fleetstate.Table
 	changed chan struct{}
+	setting sync.Mutex // serializes SetUsers, which alone writes users
 
-	mu      sync.RWMutex // guards the fields below
-	users   records
+	mu      sync.RWMutex    // guards the fields below; the table's watcher takes it
+	users   map[string]bool // the last argument of SetUsers
+	revoked records
 	streams map[*stream]struct{}
 }
 
-// Open reads the List in s, which may be nil.
-func Open(ctx context.Context, s store.KeyValues) (*List, error) {
-	l := &List{store: s, changed: make(chan struct{}, 1), users: records{}, streams: map[*stream]struct{}{}}
-	if s == nil {
-		return l, nil
+// Open reads the List in a table.
+func Open(ctx context.Context, t *fleetstate.Table) (*List, error) {
+	l := &List{table: t, changed: make(chan struct{}, 1), revoked: records{}, streams: map[*stream]struct{}{}}
+	err := t.Migrate(ctx, formerKey, formerKey+"\x00", convertFormer)
+	if r, ok := t.Get(usersKind, ""); ok && err == nil {
+		err = cbor.Unmarshal(r.Value, &l.users)
 	}
-	pairs, err := s.ReadPairs(ctx, []byte(storeKey), []byte(storeKey+"\x00"), 1)
-	if err == nil && len(pairs) > 0 {
-		err = cbor.Unmarshal(pairs[0].Value, &l.users)
-	}
+	t.Watch(revokedKind, l.add)
 	return l, err
+}
+
+func convertFormer(pair store.Pair) ([]fleetstate.Record, error) {
+	var former records
+	if err := cbor.Unmarshal(pair.Value, &former); err != nil {
+		return nil, err
+	}
+	users := make(map[string]bool)
+	for user, r := range former {
+		if r.RevokedAt == 0 {
+			users[user] = r.UserToken
+		}
+	}
+	latest := usersRecord(users)
+	latest.Time = time.Now().UnixMilli() // after a rollback, the pair is later than the table
+	return append(former.revocations(), latest), nil
+}
+
+func (l *List) add(changed []fleetstate.Record) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, version := range changed {
+		r := record{RevokedAt: version.Time}
+		if cbor.Unmarshal(version.Value, &r.UserToken) == nil {
+			l.revoked[version.Key] = r
+		}
+	}
+	l.endStreams()
+	chans.Notify(l.changed)
 }
 
 // SetUsers revokes the users who no longer have a token. A value of current is true for a user token. A nil List does nothing.
@@ -68,23 +126,33 @@ func (l *List) SetUsers(current map[string]bool, now time.Time) {
 	if l == nil {
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for user, r := range l.users {
-		if r.RevokedAt == 0 {
-			l.users[user] = record{UserToken: r.UserToken, RevokedAt: now.UnixMilli()}
-		} else if r.expired(now) {
-			delete(l.users, user)
+	l.setting.Lock()
+	defer l.setting.Unlock()
+	if maps.Equal(current, l.users) {
+		return
+	}
+	lost := make(records)
+	for user, userToken := range l.users {
+		if _, kept := current[user]; !kept {
+			lost[user] = record{UserToken: userToken, RevokedAt: now.UnixMilli()}
 		}
 	}
-	for user, userToken := range current {
-		l.users[user] = record{UserToken: userToken}
-	}
+	l.table.Merge(lost.revocations()...) // first, so that the next start repeats it after a crash
+	l.table.Put(usersRecord(current))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.users = maps.Clone(current)
 	l.endStreams()
 	chans.Notify(l.changed)
 }
 
-func (r record) expired(now time.Time) bool { return now.Sub(time.UnixMilli(r.RevokedAt)) > retention }
+// recordOf returns what this node holds of a user. Its own token vetoes a revocation. The caller holds l.mu.
+func (l *List) recordOf(user string) record {
+	if userToken, hasToken := l.users[user]; hasToken {
+		return record{UserToken: userToken}
+	}
+	return l.revoked[user]
+}
 
 // EndsBatch reports whether a user has lost the last token since a batch was created, in Unix ms. A nil List revokes nobody.
 func (l *List) EndsBatch(user string, createdAt int64) bool {
@@ -104,15 +172,14 @@ func (l *List) revokedSince(user string, at int64) (record, bool) {
 	}
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	r := l.users[user]
+	r := l.recordOf(user)
 	return r, r.covers(at)
 }
 
 func (r record) covers(at int64) bool { return r.RevokedAt != 0 && r.RevokedAt >= at }
 
-// Run stores and shares the List until ctx ends. It calls cancelCalls for each revocation until that succeeds. peers may be nil.
-func (l *List) Run(ctx context.Context, peers exchange.Peers, cancelCalls func(ctx context.Context, user string) error) {
-	var saved records
+// Run calls cancelCalls for each revocation until that succeeds. It returns when ctx ends.
+func (l *List) Run(ctx context.Context, cancelCalls func(ctx context.Context, user string) error) {
 	cancelled := records{}
 	ticker := time.NewTicker(syncInterval)
 	defer ticker.Stop()
@@ -123,61 +190,22 @@ func (l *List) Run(ctx context.Context, peers exchange.Peers, cancelCalls func(c
 		case <-l.changed:
 		case <-ticker.C:
 		}
-		if users := l.snapshot(); !maps.Equal(users, saved) && l.save(ctx, users) == nil {
-			saved = users
-		}
-		revoked := l.revoked()
-		for user, r := range revoked {
-			if cancelled[user] != r && cancelCalls(ctx, user) == nil {
+		for user, r := range l.snapshot() {
+			if r.RevokedAt != 0 && cancelled[user] != r && cancelCalls(ctx, user) == nil {
 				cancelled[user] = r
 			}
 		}
-		if peers != nil && len(revoked) > 0 {
-			share(ctx, peers, revoked)
-		}
 	}
 }
 
+// snapshot drops the expired revocations, and returns the record of each user.
 func (l *List) snapshot() records {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return maps.Clone(l.users)
-}
-
-func (l *List) revoked() records {
-	users, now := l.snapshot(), time.Now()
-	maps.DeleteFunc(users, func(_ string, r record) bool { return r.RevokedAt == 0 || r.expired(now) })
-	return users
-}
-
-func (l *List) save(ctx context.Context, users records) error {
-	value, err := cbor.Marshal(users)
-	if err != nil || l.store == nil {
-		return err
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.revoked, func(_ string, r record) bool { return time.Since(time.UnixMilli(r.RevokedAt)) > retention })
+	all := maps.Clone(l.revoked)
+	for user := range l.users {
+		all[user] = l.recordOf(user)
 	}
-	return l.store.WritePairs(ctx, []store.Pair{{Key: []byte(storeKey), Value: value}})
-}
-
-func share(ctx context.Context, peers exchange.Peers, revoked records) {
-	ctx, cancel := context.WithTimeout(ctx, syncInterval)
-	defer cancel()
-	exchange.AskAll(peers, func(id string) (records, error) { return exchange.Send(ctx, peers, id, PeerPath, revoked) })
-}
-
-// ServeHTTP adopts a peer's revocations, except those of users who have a token on this node.
-func (l *List) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	exchange.Serve(w, r, func(revoked records) (records, error) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		for user, theirs := range revoked {
-			ours, known := l.users[user]
-			hasToken := known && ours.RevokedAt == 0
-			if !hasToken && theirs.RevokedAt > ours.RevokedAt {
-				l.users[user] = theirs
-				chans.Notify(l.changed)
-			}
-		}
-		l.endStreams()
-		return records{}, nil
-	})
+	return all
 }

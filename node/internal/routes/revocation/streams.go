@@ -35,7 +35,7 @@ func (l *List) endStreams() {
 }
 
 func (l *List) endIfRevoked(s *stream) {
-	if r := l.users[s.user]; r.UserToken && r.covers(s.openedAt) {
+	if r := l.recordOf(s.user); r.UserToken && r.covers(s.openedAt) {
 		delete(l.streams, s)
 		go s.end()
 	}

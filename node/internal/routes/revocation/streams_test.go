@@ -8,7 +8,7 @@ import (
 
 func TestOnlyTheOpenStreamsOfARevokedUserEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, _ := Open(t.Context(), nil)
+		l := openInMemory(t)
 		ended, start := make(chan string, 10), time.Now()
 		open := func(name, user string, at time.Time) func() { return l.OnRevoked(user, at, func() { ended <- name }) }
 		l.SetUsers(map[string]bool{"ada": true, "bob": true, "app": false}, start)

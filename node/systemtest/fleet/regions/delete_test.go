@@ -69,3 +69,22 @@ func TestRedriveReportsTheOldestJobOfAllRegions(t *testing.T) {
 		}
 	})
 }
+
+func TestDeletedJobDoesNotReturnWithADrainedRegion(t *testing.T) {
+	eachSize(t, func(t *testing.T, w *world) {
+		deleted, kept := w.submit(w.ams[0], "deleted"), w.submit(w.ams[0], "kept")
+		w.finish(deleted, kept)
+		w.retire()
+		time.Sleep(time.Minute)
+		if err := w.iad[0].Client().Delete(t.Context(), deleted); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		for _, n := range w.ams {
+			n.Start()
+		}
+		time.Sleep(20 * time.Second)
+		w.wantDeleted(deleted)
+		w.finish(kept)
+	})
+}

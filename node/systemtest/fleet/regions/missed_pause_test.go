@@ -23,8 +23,8 @@ func withRoute(ams, others node.Route) func(*node.Config) {
 
 func poolOf(backends ...node.Backend) node.Route { return node.Route{Backends: backends} }
 
-// call leaves a call of the route app with a node.
-func (w *world) call(n *nodetest.Node) {
+// leaveCall leaves a call of the route app with a node.
+func (w *world) leaveCall(n *nodetest.Node) {
 	w.t.Helper()
 	r, _ := http.NewRequestWithContext(w.t.Context(), http.MethodPost, n.URL()+"/via/app/call", http.NoBody)
 	r.Header.Set("Prefer", "respond-async")
@@ -76,7 +76,7 @@ func TestReturningRegionSendsNothingThatTheFleetHasPaused(t *testing.T) {
 						w.setPausedInFleet(w.iad[0], "gpu", true)
 						w.iad[0].Kill(nodetest.ProcessDeath) // the other nodes pass its commands on
 					})
-					w.call(w.ams[0])
+					w.leaveCall(w.ams[0])
 					time.Sleep(40 * time.Second)
 					w.wantRuns(0)
 					if n := calls(server); n > 0 {
@@ -99,7 +99,7 @@ func TestReturningRegionFollowsTheFleetsResumeOfABackend(t *testing.T) {
 		server := w.Target("gpu.test")
 		w.setPausedInFleet(w.iad[0], "gpu", true)
 		w.whileAMSIsDown(func() { w.setPausedInFleet(w.ord[0], "gpu", false) })
-		w.call(w.ams[0])
+		w.leaveCall(w.ams[0])
 		w.Until(time.Minute, "the backend has the call", func() bool { return calls(server) == 1 })
 	}, withRoute(poolOf(node.Backend{Name: "borrowed", URL: "http://gpu.test"}), poolOf(node.Backend{Name: "gpu", URL: "http://gpu.test"})))
 }
@@ -151,7 +151,7 @@ func TestLaterResumeWinsWhateverTheClocks(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 				w.wantRates("- - -")
-				w.call(ams)
+				w.leaveCall(ams)
 				w.finish(w.submit(ams, "job"))
 				if calls(server) != 1 {
 					t.Error("the backend is still paused")
