@@ -11,6 +11,8 @@ package revocation
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"maps"
 	"sync"
 	"time"
@@ -24,7 +26,8 @@ import (
 )
 
 const (
-	// revokedKind has a record for each revoked user, with the time of the revocation. Its value is record.UserToken.
+	// revokedKind has a record for each revoked user, with the time of the revocation and a revokedUser. Its
+	// key is a hash of the user, because a store cannot purge its keys.
 	revokedKind fleetstate.Kind = "revocation"
 	// usersKind is the one record, without a key, of the users whose tokens this node has. Its value is the argument of SetUsers.
 	usersKind fleetstate.Kind = "token users"
@@ -49,15 +52,21 @@ type record struct {
 
 type records map[string]record
 
+type revokedUser struct {
+	User      string `cbor:"1,keyasint"`
+	UserToken bool   `cbor:"2,keyasint,omitempty"`
+}
+
 // revocations returns the table's records for the revoked users.
 func (rs records) revocations() (all []fleetstate.Record) {
 	for user, r := range rs {
 		if r.RevokedAt == 0 {
 			continue
 		}
-		value, _ := cbor.Marshal(r.UserToken) // a bool always encodes
+		hash := sha256.Sum256([]byte(user))
+		value, _ := cbor.Marshal(revokedUser{user, r.UserToken}) // it always encodes
 		all = append(all, fleetstate.Record{
-			Kind: revokedKind, Key: user, Scope: fanout.Region, Time: r.RevokedAt,
+			Kind: revokedKind, Key: hex.EncodeToString(hash[:]), Scope: fanout.Region, Time: r.RevokedAt,
 			Expires: r.RevokedAt + retention.Milliseconds(), Value: value,
 		})
 	}
@@ -112,9 +121,9 @@ func (l *List) add(changed []fleetstate.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, version := range changed {
-		r := record{RevokedAt: version.Time}
-		if cbor.Unmarshal(version.Value, &r.UserToken) == nil {
-			l.revoked[version.Key] = r
+		var u revokedUser
+		if cbor.Unmarshal(version.Value, &u) == nil {
+			l.revoked[u.User] = record{UserToken: u.UserToken, RevokedAt: version.Time}
 		}
 	}
 	l.endStreams()
