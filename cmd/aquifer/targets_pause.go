@@ -75,7 +75,7 @@ func checkConfirmed(remote *client.Client, list client.TargetList) error {
 	if len(list.MissingNodes) == 0 {
 		return nil
 	}
-	advice := "Repeat the command once all are back."
+	advice := "They get it from the others when they are back. To confirm that, repeat the command then."
 	isNode := func(name string) bool { return !strings.Contains(name, " ") } // unlike "region ams"
 	if slices.ContainsFunc(list.MissingNodes, isNode) {
 		if h, err := remote.Health(context.Background()); err == nil && h.Replication != nil {
@@ -99,7 +99,7 @@ func reportFleetChange(p *process, remote *client.Client, list client.TargetList
 	}
 	if silent := printable(list.RegionsIn("unknown")); silent != "" {
 		return errors.Join(fmt.Errorf("not confirmed by every node of %s; the other regions have the change; "+
-			"repeat the command once they are back", silent), checkConfirmed(remote, list))
+			"to confirm that those nodes have got it, repeat the command once they are back", silent), checkConfirmed(remote, list))
 	}
 	return nil
 }
