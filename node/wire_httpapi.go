@@ -83,13 +83,10 @@ func (w *apiWiring) build(context.Context) error {
 			f.Configure(&c)
 		}
 	}
-	var self http.Handler
-	c.Self = http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) { self.ServeHTTP(rw, r) })
 	w.routes = append(api.Routes(c), openapi.Route())
 	for _, f := range w.features {
 		w.routes = append(w.routes, f.Routes...)
 	}
-	self = mux.New(slices.Clone(w.routes))
 	w.conns.LimitRoutes(w.routes)
 	w.telemetry.traceRoutes(w.routes)
 	guard, err := w.newTokenGuard()

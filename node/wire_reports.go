@@ -89,7 +89,10 @@ func (w *reportWiring) addUserReport() {
 	if w.peers.cluster != nil || w.peers.regions != nil {
 		service.Peers = &w.peers.fanout
 	}
-	w.register(feature{Name: "users", Routes: service.Routes()})
+	w.register(feature{
+		Name: "users", Routes: service.Routes(),
+		Configure: func(c *api.Config) { c.Timeline.Routes = service.ReportOn },
+	})
 }
 
 // addTrafficReport registers GET /traffic, which asks the other members for their part.

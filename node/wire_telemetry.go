@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/settings"
@@ -145,7 +146,10 @@ func (w *telemetryWiring) connect(context.Context) error {
 		w.register(feature{Name: "usage of regions", Run: reporter.Regions.Run, Stop: flushOnStop(reporter.Regions.Flush)})
 		w.register(feature{Name: "usage of members", Run: reporter.Syncer.Run, Stop: flushOnStop(reporter.Syncer.Flush)})
 	}
-	w.register(feature{Name: "usage report", Routes: routes})
+	w.register(feature{
+		Name: "usage report", Routes: routes,
+		Configure: func(c *api.Config) { c.Timeline.Usage = reporter.ReportOn },
+	})
 	return nil
 }
 

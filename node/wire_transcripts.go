@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
+	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/transcripts"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/worker/webhook"
@@ -39,7 +40,10 @@ func (w *socketWiring) addTranscriptRoutes(s transcript.Store, onDisk bool, serv
 			return members
 		}
 	}
-	w.register(feature{Name: "transcripts", Routes: reader.Routes()})
+	w.register(feature{
+		Name: "transcripts", Routes: reader.Routes(),
+		Configure: func(c *api.Config) { c.Timeline.Sessions = reader.SessionsOf },
+	})
 	waits := webhook.NewSessionWaits(w.jobs.scheduler.RetryEarly)
 	w.register(feature{Name: "session deliveries", Run: func(ctx context.Context) error {
 		// The causes of the waits are not stored, so an attempt finds them again. After an error, it only comes later.

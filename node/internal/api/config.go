@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/batchapi"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/timeline"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
@@ -71,9 +72,6 @@ type Results interface {
 
 // Config holds the handler's dependencies and settings. A field is required unless its comment describes the zero value.
 type Config struct {
-	// Self serves all of the node's routes without the token check.
-	Self http.Handler
-
 	fleetjobs.Deps
 
 	Intake Intake
@@ -135,6 +133,8 @@ type Config struct {
 	StatsHistory func() []Stats
 	// RetryAfter returns the default Retry-After, for rejections that have no value of their own.
 	RetryAfter func() time.Duration
+	// Timeline has the reports that GET /users/timeline adds to a user's jobs.
+	Timeline timeline.Sources
 	// Metrics serves GET /metrics; nil for no such route.
 	Metrics http.Handler
 	// L8 serves the L8 metadata and challenges; nil for no such routes.

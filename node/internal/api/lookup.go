@@ -68,7 +68,9 @@ func writeReply(w http.ResponseWriter, reply *fleetjobs.Reply) int {
 }
 
 // respond responds with err, with another node's reply, or else with own.
-func (h *handler) respond(w http.ResponseWriter, r *http.Request, reply *fleetjobs.Reply, err error, own func() int) int {
+func (h *handler) respond(
+	w http.ResponseWriter, r *http.Request, reply *fleetjobs.Reply, err error, own func() int,
+) int {
 	switch {
 	case err != nil:
 		return h.fail(w, r, err)

@@ -49,14 +49,18 @@ func (h *handler) redriveByFilter(w http.ResponseWriter, r *http.Request) int {
 type optionsParser func(body []byte) (fleetjobs.RedriveOptions, error)
 
 // readRedrive is readOptions, unless the node is draining.
-func (h *handler) readRedrive(w http.ResponseWriter, r *http.Request, parse optionsParser) (fleetjobs.RedriveOptions, error) {
+func (h *handler) readRedrive(
+	w http.ResponseWriter, r *http.Request, parse optionsParser,
+) (fleetjobs.RedriveOptions, error) {
 	if err := h.drainingFault(); err != nil {
 		return fleetjobs.RedriveOptions{}, err
 	}
 	return h.readOptions(w, r, parse)
 }
 
-func (h *handler) readOptions(w http.ResponseWriter, r *http.Request, parse optionsParser) (fleetjobs.RedriveOptions, error) {
+func (h *handler) readOptions(
+	w http.ResponseWriter, r *http.Request, parse optionsParser,
+) (fleetjobs.RedriveOptions, error) {
 	body := h.buffer()
 	defer h.release(body)
 	if err := h.readBody(w, r, body); err != nil {

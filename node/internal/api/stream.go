@@ -47,7 +47,9 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, id job.ID) int 
 }
 
 // streamHere sends the events of a job of this node.
-func (h *handler) streamHere(w http.ResponseWriter, r *http.Request, s job.Snapshot, live *events.Subscription, observe bool) int {
+func (h *handler) streamHere(
+	w http.ResponseWriter, r *http.Request, s job.Snapshot, live *events.Subscription, observe bool,
+) int {
 	if observe {
 		w.Header().Set("X-Aqueduct-Observe", "true")
 	}

@@ -27,8 +27,8 @@ const (
 	maxSessions     = 200
 )
 
-// sessionPage is the body of GET /websocket/sessions.
-type sessionPage struct {
+// SessionPage is the body of GET /websocket/sessions.
+type SessionPage struct {
 	Sessions   []session `json:"sessions"`
 	NextCursor string    `json:"next_cursor,omitempty"`
 	// Unreachable names the members whose sessions the page lacks.
@@ -36,7 +36,7 @@ type sessionPage struct {
 }
 
 // pageFunc returns the page of sessions that starts after a cursor.
-type pageFunc func(ctx context.Context, cursor string, limit int) (sessionPage, error)
+type pageFunc func(ctx context.Context, cursor string, limit int) (SessionPage, error)
 
 // list serves GET /websocket/sessions.
 func (rd *Reader) list(w http.ResponseWriter, r *http.Request) {
@@ -69,7 +69,7 @@ func (rd *Reader) listForPeer(w http.ResponseWriter, r *http.Request) {
 
 // pagesOf returns the sessions of this node, or else of its cluster. With a user, it may omit those of other users.
 func (rd *Reader) pagesOf(scope fanout.Scope, user string) pageFunc {
-	return func(ctx context.Context, cursor string, limit int) (sessionPage, error) {
+	return func(ctx context.Context, cursor string, limit int) (SessionPage, error) {
 		page, err := rd.localPage(ctx, user, cursor, limit)
 		page.Unreachable = append(page.Unreachable, rd.membersWithDisks(scope)...)
 		if err != nil || rd.Peers == nil || scope == fanout.Node {
@@ -98,7 +98,7 @@ func (rd *Reader) writePage(w http.ResponseWriter, r *http.Request, params url.V
 }
 
 // localPage lists this node's catalog.
-func (rd *Reader) localPage(ctx context.Context, user, cursor string, limit int) (page sessionPage, err error) {
+func (rd *Reader) localPage(ctx context.Context, user, cursor string, limit int) (page SessionPage, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var found []transcript.Summary
@@ -118,11 +118,11 @@ func (rd *Reader) localPage(ctx context.Context, user, cursor string, limit int)
 }
 
 // peerPages asks all other members at once for their part of the page.
-func (rd *Reader) peerPages(ctx context.Context, params url.Values) []sessionPage {
+func (rd *Reader) peerPages(ctx context.Context, params url.Values) []SessionPage {
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	ids, path := rd.Peers.PeerIDs(), peerListPath+"?"+params.Encode()
-	pages := make([]sessionPage, len(ids))
+	pages := make([]SessionPage, len(ids))
 	var asking sync.WaitGroup
 	for i, id := range ids {
 		asking.Go(func() {
@@ -132,7 +132,7 @@ func (rd *Reader) peerPages(ctx context.Context, params url.Values) []sessionPag
 			}
 			if err != nil {
 				rd.warn(ctx, fmt.Errorf("member %s: %w", id, err))
-				pages[i] = sessionPage{Unreachable: []string{id}}
+				pages[i] = SessionPage{Unreachable: []string{id}}
 			}
 		})
 	}
@@ -142,8 +142,8 @@ func (rd *Reader) peerPages(ctx context.Context, params url.Values) []sessionPag
 
 // merge joins pages that start at the same key. The result ends at the lowest of their cursors or earlier, so it skips nothing.
 // Transcripts of one session on several members stay on one page, even if that exceeds the limit.
-func merge(pages []sessionPage, limit int) sessionPage {
-	all := sessionPage{Sessions: []session{}}
+func merge(pages []SessionPage, limit int) SessionPage {
+	all := SessionPage{Sessions: []session{}}
 	endAt := func(key string) {
 		if key != "" && (all.NextCursor == "" || key < all.NextCursor) {
 			all.NextCursor = key

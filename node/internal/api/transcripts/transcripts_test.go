@@ -89,7 +89,7 @@ func TestInvalidRequestsAreRejected(t *testing.T) {
 }
 
 func TestMergeEndsAtTheLowestCursor(t *testing.T) {
-	got := merge([]sessionPage{{Sessions: []session{{Key: "a"}, {Key: "d"}}}, {Sessions: []session{{Key: "b"}}, NextCursor: "c"}}, 5)
+	got := merge([]SessionPage{{Sessions: []session{{Key: "a"}, {Key: "d"}}}, {Sessions: []session{{Key: "b"}}, NextCursor: "c"}}, 5)
 	if len(got.Sessions) != 2 || got.NextCursor != "c" {
 		t.Errorf("got %+v, want a and b, and the cursor c", got)
 	}

@@ -52,15 +52,25 @@ type userRequest struct {
 
 // userPage returns the pages of a user's sessions. Its cursor is the last key, so it reveals no other user's.
 func (rd *Reader) userPage(q userRequest) pageFunc {
-	return func(ctx context.Context, cursor string, limit int) (sessionPage, error) {
+	return func(ctx context.Context, cursor string, limit int) (SessionPage, error) {
 		if _, err := transcript.ParseKey(cursor); err != nil && cursor != "" {
-			return sessionPage{}, transcript.ErrListCursor
+			return SessionPage{}, transcript.ErrListCursor
 		}
 		q.After = cursor
 		q.Limit = limit
 		all, err := rd.ofUser(ctx, q)
-		return merge([]sessionPage{{Sessions: all.Sessions, Unreachable: all.Unreachable}}, limit), err
+		return merge([]SessionPage{{Sessions: all.Sessions, Unreachable: all.Unreachable}}, limit), err
 	}
+}
+
+// SessionsOf returns the longest first page of a user's sessions in the fleet. The text of its error is for a client.
+func (rd *Reader) SessionsOf(ctx context.Context, user string) (SessionPage, error) {
+	page, err := rd.userPage(userRequest{User: user, Scope: fanout.Fleet})(ctx, "", maxSessions)
+	if err != nil {
+		rd.warn(ctx, err)
+		return SessionPage{}, errors.New(storeFailure)
+	}
+	return page, nil
 }
 
 // deleteOfUser serves DELETE /websocket/sessions.

@@ -82,7 +82,7 @@ func (s *Service) serveRegion(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Service) serveReport(w http.ResponseWriter, r *http.Request) {
-	params, now, table := r.URL.Query(), time.Now(), s.Table()
+	params := r.URL.Query()
 	for name := range params {
 		if name != "user_id" && name != "route" && name != "scope" {
 			httpjson.Error(w, http.StatusBadRequest, fmt.Sprintf("a parameter must be user_id, route or scope, got %q", name))
@@ -94,13 +94,26 @@ func (s *Service) serveReport(w http.ResponseWriter, r *http.Request) {
 		httpjson.Error(w, http.StatusBadRequest, invalid.Detail)
 		return
 	}
-	filter := userlimit.Key{Route: params.Get("route"), User: params.Get("user_id")}
-	totals, err := s.Ledger.Totals(r.Context(), usage.DayOf(now), usage.Key{Route: filter.Route, User: filter.User})
+	report, err := s.report(r.Context(), userlimit.Key{Route: params.Get("route"), User: params.Get("user_id")}, scope)
 	if err != nil {
-		httpjson.Error(w, http.StatusServiceUnavailable, "usage cannot be read now: "+err.Error())
+		httpjson.Error(w, http.StatusServiceUnavailable, err.Error())
 		return
 	}
-	found := s.collect(r.Context(), scope)
+	httpjson.Write(w, http.StatusOK, report)
+}
+
+// ReportOn returns the report on one user in the fleet.
+func (s *Service) ReportOn(ctx context.Context, user string) (Report, error) {
+	return s.report(ctx, userlimit.Key{User: user}, fanout.Fleet)
+}
+
+func (s *Service) report(ctx context.Context, filter userlimit.Key, scope fanout.Scope) (Report, error) {
+	now, table := time.Now(), s.Table()
+	totals, err := s.Ledger.Totals(ctx, usage.DayOf(now), usage.Key{Route: filter.Route, User: filter.User})
+	if err != nil {
+		return Report{}, fmt.Errorf("usage cannot be read now: %w", err)
+	}
+	found := s.collect(ctx, scope)
 	all := append(found.All, configured(table, filter.User)...)
 	for _, t := range totals {
 		all = append(all, userlimit.Activity{Route: t.Route, User: t.User})
@@ -116,7 +129,7 @@ func (s *Service) serveReport(w http.ResponseWriter, r *http.Request) {
 		}
 		report.Users = append(report.Users, u)
 	}
-	httpjson.Write(w, http.StatusOK, report)
+	return report, nil
 }
 
 // configured returns an entry for each user that a route names. The entry for every user stands for requested, unless that is "".

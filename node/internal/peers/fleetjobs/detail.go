@@ -20,7 +20,7 @@ type Detail struct {
 	Result   *ResultView       `json:"result,omitempty"` // absent until the job has ended
 
 	WebhookHeaders map[string]string `json:"webhook_headers,omitempty"` // secrets redacted
-	FinalURL       string            `json:"final_url,omitempty"`       // absent unless the result came after a redirect
+	FinalURL       string            `json:"final_url,omitempty"`       // absent without a redirect
 }
 
 type attemptView struct {

@@ -19,7 +19,8 @@ type Receipt struct {
 	Warnings []string    `json:"warnings,omitempty"`
 }
 
-const cancelledKeyWarning = "the job with this idempotent_key was cancelled and will not run; redrive it or use a new key"
+const cancelledKeyWarning = "the job with this idempotent_key was cancelled and will not run; " +
+	"redrive it or use a new key"
 
 const jobGoneWarning = "the job with this idempotent_key has run, and the node has deleted it and its result for room"
 

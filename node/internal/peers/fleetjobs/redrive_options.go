@@ -36,8 +36,8 @@ func ParseRedrive(body []byte) (RedriveOptions, error) {
 func ParseRedelivery(body []byte) (RedriveOptions, error) {
 	o, err := ParseRedrive(body)
 	if err == nil && len(o.changes.Headers) > 0 {
-		err = fault.New(fault.Invalid, "headers must be absent, because a redelivery sends only webhook_headers, got %q",
-			o.changes.Headers[0].Name)
+		err = fault.New(fault.Invalid,
+			"headers must be absent, because a redelivery sends only webhook_headers, got %q", o.changes.Headers[0].Name)
 	}
 	return o, err
 }

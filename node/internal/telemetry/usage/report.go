@@ -40,18 +40,13 @@ func (h *Reporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		httpjson.Error(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	q.from = max(q.from, h.Ledger.firstKept(now))
-	var report usagewire.Report
-	report.MissingNodes, report.MissingRegions = h.refresh(r.Context(), q.from)
-	if report.Usage, err = h.rows(r.Context(), q, ownKey); errors.Is(err, errTooLong) {
-		report.Usage, err = h.rows(r.Context(), q, withoutAddress)
-	}
+	report, err := h.report(r.Context(), q, now)
 	switch {
 	case errors.Is(err, errTooLong):
 		httpjson.Error(w, http.StatusBadRequest, err.Error())
 		return
 	case err != nil:
-		httpjson.Error(w, http.StatusServiceUnavailable, "usage cannot be read now: "+err.Error())
+		httpjson.Error(w, http.StatusServiceUnavailable, err.Error())
 		return
 	}
 	if q.filter.User == "" { // the report of one user reveals nothing about the others
@@ -63,6 +58,28 @@ func (h *Reporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "text/csv; charset=utf-8")
 	_ = usagewire.WriteCSV(w, report.Usage) // the client has gone
+}
+
+// ReportOn returns one user's usage on the days of from to to.
+func (h *Reporter) ReportOn(ctx context.Context, user string, from, to time.Time) (usagewire.Report, error) {
+	now := time.Now()
+	return h.report(ctx, query{from: DayOf(from), to: min(DayOf(to), DayOf(now)), filter: Key{User: user}}, now)
+}
+
+func (h *Reporter) report(ctx context.Context, q query, now time.Time) (report usagewire.Report, err error) {
+	q.from = max(q.from, h.Ledger.firstKept(now))
+	report.MissingNodes, report.MissingRegions = h.refresh(ctx, q.from)
+	report.Usage, err = h.rows(ctx, q, ownKey)
+	if errors.Is(err, errTooLong) {
+		report.Usage, err = h.rows(ctx, q, withoutAddress)
+	}
+	switch {
+	case errors.Is(err, errTooLong):
+		return usagewire.Report{}, err
+	case err != nil:
+		return usagewire.Report{}, fmt.Errorf("usage cannot be read now: %w", err)
+	}
+	return report, nil
 }
 
 // rows returns the rows of a report, added up under the keys that keyOf returns.
