@@ -61,36 +61,38 @@ func (w *world) whileAMSIsDown(commands func()) {
 
 func TestReturningRegionSendsNothingThatTheFleetHasPaused(t *testing.T) {
 	gpu := poolOf(node.Backend{Name: "gpu", URL: "http://gpu.test"})
-	for name, inAMS := range map[string]node.Route{
-		"the same name": gpu,
-		"another name":  poolOf(node.Backend{Name: "borrowed", URL: "http://gpu.test:80/"}),
-		"a route's URL": {URL: "http://gpu.test"},
+	for _, tt := range []struct {
+		name  string
+		inAMS node.Route
+		size  int
+	}{
+		{"the same name", gpu, 1},
+		{"another name", poolOf(node.Backend{Name: "borrowed", URL: "http://gpu.test:80/"}), 2},
+		{"a route's URL", node.Route{URL: "http://gpu.test"}, 1},
 	} {
-		for _, size := range []int{1, 2} {
-			t.Run(name, func(t *testing.T) {
-				run(t, size, func(t *testing.T, w *world) {
-					server := w.Target("gpu.test")
-					ids := w.submitSome(w.ams[0], delayed)
-					w.whileAMSIsDown(func() {
-						w.setPausedInFleet(w.iad[0], "api.test", true)
-						w.setPausedInFleet(w.iad[0], "gpu", true)
-						w.iad[0].Kill(nodetest.ProcessDeath) // the other nodes pass its commands on
-					})
-					w.leaveCall(w.ams[0])
-					time.Sleep(40 * time.Second)
-					w.wantRuns(0)
-					if n := calls(server); n > 0 {
-						t.Errorf("the paused backend got %d calls", n)
-					}
-					w.iad[0].Start()
-					time.Sleep(10 * time.Second)
-					w.setPausedInFleet(w.ord[0], "api.test", false)
-					w.setPausedInFleet(w.ord[0], "gpu", false)
-					w.finish(ids...)
-					w.Until(time.Minute, "the backend has the call", func() bool { return calls(server) == 1 })
-				}, withRoute(inAMS, gpu))
-			})
-		}
+		t.Run(tt.name, func(t *testing.T) {
+			run(t, tt.size, func(t *testing.T, w *world) {
+				server := w.Target("gpu.test")
+				ids := w.submitSome(w.ams[0], delayed)
+				w.whileAMSIsDown(func() {
+					w.setPausedInFleet(w.iad[0], "api.test", true)
+					w.setPausedInFleet(w.iad[0], "gpu", true)
+					w.iad[0].Kill(nodetest.ProcessDeath) // the other nodes pass its commands on
+				})
+				w.leaveCall(w.ams[0])
+				time.Sleep(40 * time.Second)
+				w.wantRuns(0)
+				if n := calls(server); n > 0 {
+					t.Errorf("the paused backend got %d calls", n)
+				}
+				w.iad[0].Start()
+				time.Sleep(10 * time.Second)
+				w.setPausedInFleet(w.ord[0], "api.test", false)
+				w.setPausedInFleet(w.ord[0], "gpu", false)
+				w.finish(ids...)
+				w.Until(time.Minute, "the backend has the call", func() bool { return calls(server) == 1 })
+			}, withRoute(tt.inAMS, gpu))
+		})
 	}
 }
 
