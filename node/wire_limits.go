@@ -173,7 +173,7 @@ func (w *limitWiring) addTotals() {
 	d := &targets.Divider{Service: w.jobs.targets, SelfID: w.cfg.memberID(), Members: w.peers.otherMembers()}
 	c := lending.Config{SelfID: d.SelfID, Limits: w.jobs.targets, Peers: noLenders{}, Owned: w.ownedLimits, Logger: w.deps.Logger}
 	if cluster := w.peers.cluster; cluster != nil {
-		d.Probed = cluster.Probed
+		d.Unreachable = cluster.ProbeFailed
 		d.LookupIP = w.deps.LookupIP
 		c.Peers = membership.Lenders{Cluster: cluster}
 	}

@@ -80,7 +80,6 @@ func (s *session) NotifyAlive(n *memberlist.Node) error {
 	// A node with unreadable metadata stays in the gossip. It may run a later release, whose nodes need it to reach each other.
 	meta, err := s.v.codec.decode(n.Name, n.Meta)
 	if own := s.v.cfg.Region; own != "" && meta.region != "" && meta.region != own {
-		s.dropUpgraded(n)
 		return fmt.Errorf(foreignText+": %q, not %q", meta.region, own)
 	}
 	if n.Name == s.v.cfg.Self.ID {
@@ -97,17 +96,6 @@ func (s *session) NotifyAlive(n *memberlist.Node) error {
 		return fmt.Errorf(foreignText+": %q, not %q", meta.member.Region, s.v.cfg.Self.Region)
 	}
 	return nil
-}
-
-// dropUpgraded removes a node of another region that joined as v0.12.0, which announces none. If it has restarted without
-// leaving, it still responds to pings, so memberlist would keep it.
-func (s *session) dropUpgraded(n *memberlist.Node) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if p, known := s.seen[n.Name]; known && p.region == "" && p.addr == addressOf(n.Addr, n.Port) {
-		delete(s.seen, n.Name)
-		s.publish()
-	}
 }
 
 // NotifyJoin records a node that has joined or rejoined.

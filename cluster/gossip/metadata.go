@@ -27,7 +27,7 @@ type wireMeta struct {
 	Started int64 `cbor:"7,keyasint,omitempty"`
 	// Settled is true if the node's membership has settled. In an ID conflict, a settled node wins over an unsettled one.
 	Settled bool `cbor:"8,keyasint,omitempty"`
-	// FleetRegion is Config.Region. It cannot go into Region, because v0.12.0 rejects a member whose Region differs from its own.
+	// FleetRegion is Config.Region. Region is another setting, which must be equal even if it is empty.
 	FleetRegion string `cbor:"9,keyasint,omitempty"`
 	// Protocol is missing from the metadata of v0.13.0.
 	Protocol protocol.Version `cbor:"10,keyasint,omitempty"`

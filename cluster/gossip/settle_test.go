@@ -198,9 +198,7 @@ func TestFleetRegionsFormSeparateClusters(t *testing.T) {
 	bubble(t, func(t *testing.T, w *testNetwork) {
 		in := func(region string) func(*gossip.Config) { return func(c *gossip.Config) { c.Region = region } }
 		ord := []*node{w.run(member("a", 1), in("ord")), w.run(member("b", 2), in("ord"))}
-		released := w.run(member("c", 3), nil) // v0.12.0 announces no region
-		w.together(20*time.Second, append(ord, released)...)
-		w.kill(released)
+		w.together(20*time.Second, ord...)
 		ams := []*node{w.run(member("c", 3), in("ams")), w.run(member("a", 4), in("ams"))}
 		time.Sleep(time.Minute)
 		w.together(0, ord...)

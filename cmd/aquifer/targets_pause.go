@@ -34,9 +34,6 @@ func (f pauseFlags) set(p *process, remote *client.Client, paused bool) (_ clien
 	if err != nil {
 		return list, false, f.explain(err)
 	}
-	if list.Summary == "" { // a node of v0.12.0
-		list.Warnings = list.RegionWarnings(paused)
-	}
 	shown := list
 	shown.Backends = slices.DeleteFunc(slices.Clone(list.Backends), func(b client.BackendState) bool { return b.Name == client.WholeHost && route == "" })
 	// Deploy scripts pause routes and backends, and must not stop halfway because another node is down. They get a warning.

@@ -110,7 +110,7 @@ type TargetList struct {
 	Scope string `json:"scope,omitzero"`
 	// PendingWebhooks is how many webhooks the node had for a host when it was resumed.
 	PendingWebhooks int `json:"pending_webhooks,omitzero"`
-	// Summary says what a change has reached, and Warnings what it has left. A node of v0.12.0 sends neither.
+	// Summary says what a change has reached, and Warnings what it has left.
 	Summary  string    `json:"summary,omitzero"`
 	Warnings []Warning `json:"warnings,omitzero"`
 }

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"time"
 
@@ -48,10 +47,7 @@ func (c *Client) readPage(ctx context.Context, ids []string, timeout time.Durati
 	}
 	began := time.Now()
 	got, err := fetch[waitResponse](ctx, c, q)
-	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusMethodNotAllowed { // v0.12.0 is polled
-		got.TooLarge = ids
-		page.pause = min(timeout, 500*time.Millisecond)
-	} else if err != nil {
+	if err != nil {
 		if lasted := time.Since(began); ctx.Err() == nil && lasted > time.Second && lasted <= timeout {
 			c.waits.longest.Store(int64(lasted / 2)) // a gateway may have ended it
 		}
@@ -72,7 +68,7 @@ func (c *Client) readPage(ctx context.Context, ids []string, timeout time.Durati
 	}
 	c.readSingly(ctx, got.TooLarge, &page)
 	// Each request repeats the unfinished IDs. While few jobs finish, a short pause lets them share a request.
-	page.pause += 40 * time.Microsecond * time.Duration(max(len(ids)-10*len(page.jobs), 0))
+	page.pause = 40 * time.Microsecond * time.Duration(max(len(ids)-10*len(page.jobs), 0))
 	return page
 }
 

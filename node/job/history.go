@@ -65,12 +65,6 @@ func (s State) keptUntil(minimum, until int64) State {
 // MinExpiry returns when the minimum retention of an ended job ends, in Unix ms.
 func (s State) MinExpiry() int64 { return cmp.Or(s.HistoryFrom, s.ExpiresAt) }
 
-// WithoutHistory returns the state of the same job with only its minimum retention.
-func (s State) WithoutHistory() State {
-	s.KeyUntil = 0
-	return s.WithRetentionOf(State{ExpiresAt: s.MinExpiry()})
-}
-
 // WithRetentionOf returns s with the times until which other is kept and holds its idempotency key. It
 // never lowers KeyUntil.
 func (s State) WithRetentionOf(other State) State {

@@ -39,8 +39,7 @@ type Result struct {
 	Rest string `cbor:"8,keyasint,omitempty"`
 }
 
-// RestInPayload is the Rest of a result whose whole body stays in the job's payload until the job expires. It is not a
-// field of its own, because v0.12.0 rejects a handoff with an unknown field.
+// RestInPayload is the Rest of a result whose whole body stays in the job's payload until the job expires.
 const RestInPayload = "payload"
 
 // KeptWhole reports whether the whole body was stored for readers. It may have been cut since. r may be nil.

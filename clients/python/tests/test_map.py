@@ -147,16 +147,6 @@ def test_gather_uses_few_connections_and_requests(job: aquifer.Submission, proxy
     assert [j["status"] for j in asyncio.run(main())] == ["failed"] * 199
 
 
-def test_node_of_the_last_release_is_polled(job: aquifer.Submission, node_port: int) -> None:
-    class Old(httpx2.HTTPTransport):
-        def handle_request(self, request: httpx2.Request) -> httpx2.Response:
-            return httpx2.Response(405) if request.url.path == "/jobs/wait" else super().handle_request(request)
-
-    with aquifer.Client(f"127.0.0.1:{node_port}", http_client=httpx2.Client(transport=Old())) as client:
-        assert keys(client.map(rows(job, 3))) == [0, 1, 2]
-        assert client.wait(client.submit(**job)["job_id"])["status"] == "completed"
-
-
 def test_async_map_takes_an_async_generator_and_warns_of_a_typo(job: aquifer.Submission, proxy: Proxy) -> None:
     async def jobs() -> AsyncIterator[aquifer.Submission]:
         for row in rows(job, 3):

@@ -46,7 +46,7 @@ export function notFound(id: unknown): AquiferError {
 /** Waits for some of the jobs. A failure of the request is the error of each. */
 export async function readPage(api: WaitApi, ids: string[], ms: number, signal?: AbortSignal): Promise<WaitPage> {
   const page: WaitPage = { jobs: new Map(), errors: new Map(), failed: false, pauseMs: 0 };
-  let large = ids;
+  let large: string[];
   const timeout_ms = Math.ceil(Math.min(ms, api.gateway.longestMs));
   const began = performance.now();
   try {
@@ -56,12 +56,9 @@ export async function readPage(api: WaitApi, ids: string[], ms: number, signal?:
     for (const [id, error] of Object.entries(body.unavailable)) page.errors.set(id, new AquiferError(503, { error }));
     large = body.too_large;
   } catch (error) {
-    if (!(error instanceof AquiferError && error.status === 405)) {
-      const lasted = performance.now() - began;
-      if (lasted > 1000 && lasted <= timeout_ms && !signal?.aborted) api.gateway.longestMs = lasted / 2;
-      return { ...page, errors: new Map(ids.map((id) => [id, error])), failed: true };
-    }
-    page.pauseMs = Math.min(ms, 500); // v0.12.0 is polled
+    const lasted = performance.now() - began;
+    if (lasted > 1000 && lasted <= timeout_ms && !signal?.aborted) api.gateway.longestMs = lasted / 2;
+    return { ...page, errors: new Map(ids.map((id) => [id, error])), failed: true };
   }
   let room = LARGE_BYTES;
   for (const id of large) {
@@ -76,6 +73,6 @@ export async function readPage(api: WaitApi, ids: string[], ms: number, signal?:
     }
   }
   // Each request repeats the unfinished IDs. While few jobs finish, a short pause lets them share a request.
-  page.pauseMs += 0.04 * Math.max(ids.length - 10 * page.jobs.size, 0);
+  page.pauseMs = 0.04 * Math.max(ids.length - 10 * page.jobs.size, 0);
   return page;
 }

@@ -165,18 +165,14 @@ func TestWaitRejectsBadRequests(t *testing.T) {
 	})
 }
 
-// countingTransport counts a client's requests. If old is set, it responds to POST /jobs/wait as v0.12.0 does.
+// countingTransport counts a client's requests.
 type countingTransport struct {
 	http.RoundTripper
-	old      bool
 	requests atomic.Int64
 }
 
 func (c *countingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	c.requests.Add(1)
-	if c.old && r.URL.Path == "/jobs/wait" {
-		return &http.Response{StatusCode: http.StatusMethodNotAllowed, Body: http.NoBody}, r.Body.Close()
-	}
 	return c.RoundTripper.RoundTrip(r)
 }
 
@@ -209,10 +205,6 @@ func TestConcurrentWaitsShareRequests(t *testing.T) {
 		}
 		if waits.Wait(); counter.requests.Load() > 200 {
 			t.Errorf("%d requests for 300 jobs", counter.requests.Load())
-		}
-		counter.old = true
-		if j, err := c.Wait(t.Context(), s.Submit(fixture.DelayedBy(time.Second))); err != nil || j.Status != job.Completed {
-			t.Errorf("at v0.12.0: %+v, %v", j, err)
 		}
 		time.Sleep(time.Hour)
 	}, fixture.Takes(100_000, 1000))

@@ -35,11 +35,7 @@ def read_page(api: API, ids: list[str], timeout: float) -> Steps[WaitPage]:
     began = time.monotonic()
     try:
         response = yield from send(api.wait(ids, min(timeout, api.longest_wait)))
-        if response.status_code == 405:  # v0.12.0 is polled
-            body = {"jobs": [], "not_found": [], "unavailable": {}, "too_large": ids}
-            page.pause = min(timeout, 0.5)
-        else:
-            body = decode(response, "not_found")
+        body = decode(response, "not_found")
     except (httpx2.TransportError, APIError) as error:
         if (lasted := time.monotonic() - began) > 1:
             api.longest_wait = min(api.longest_wait, lasted / 2)
@@ -62,7 +58,7 @@ def read_page(api: API, ids: list[str], timeout: float) -> Steps[WaitPage]:
                 if (room := room - len(job["result"]["body"])) < 0:
                     break
     # Each request repeats the unfinished IDs. While few jobs finish, a short pause lets them share a request.
-    page.pause += 40e-6 * max(len(ids) - 10 * len(page.jobs), 0)
+    page.pause = 40e-6 * max(len(ids) - 10 * len(page.jobs), 0)
     return page
 
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -133,11 +132,6 @@ func (c *copier) send(ctx context.Context, peer Peer, jobs []store.Handed) (rest
 	case out == responded:
 		if c.copied.Add(int64(len(jobs))); g.Copied != nil {
 			g.Copied(jobs)
-		}
-	case errors.Is(err, errKeepsNoHistory):
-		recent := slices.DeleteFunc(slices.Clone(jobs), isHistory)
-		if c.skipped.Add(int64(len(jobs) - len(recent))); len(recent) > 0 {
-			return c.send(ctx, peer, recent)
 		}
 	case out == invalidBatch && len(jobs) > 1:
 		half := len(jobs) / 2

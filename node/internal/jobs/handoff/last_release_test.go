@@ -58,7 +58,7 @@ func TestLastReleaseDecodesEveryField(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	body, err := testCodec(t).encodeBatch(withoutInheritedKeys(withoutOptionalFields(filledWithout(needsThisRelease))))
+	body, err := testCodec(t).encodeBatch(withoutInheritedKeys(filledWithout(needsThisRelease)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,8 +1,6 @@
 package handoff_test
 
 import (
-	"context"
-	"iter"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -71,25 +69,6 @@ func TestJobWithAnUnknownFieldStaysWholeAndTheOthersMoveWhole(t *testing.T) {
 	})
 }
 
-func TestUsersJobLosesPublicOnlyOnlyAtV0120(t *testing.T) {
-	for _, isOlder := range []bool{false, true} {
-		bubble(t, func(t *testing.T) {
-			w := newWorld(t, "a", "b")
-			a, j := w.nodes["a"], w.job("u")
-			j.Request.Confined = true
-			j.Request.PublicOnly = true
-			_, err := a.Insert(t.Context(), j, store.Default)
-			a.ok(err)
-			a.giver.Transport = olderPeer{w, func(h store.Handed) bool { return isOlder && h.Job.Request.PublicOnly }}
-			w.want(a.drain(time.Minute), handoff.Report{Handed: 1})
-			got, err := w.nodes["b"].Get(t.Context(), j.ID)
-			a.ok(err)
-			w.want(got.Job.Request.Confined, true)
-			w.want(got.Job.Request.PublicOnly, !isOlder)
-		})
-	}
-}
-
 func TestUnfinishedRerunKeepsItsKeyAndDoesNotMoveToV0130(t *testing.T) {
 	for _, isOlder := range []bool{false, true} {
 		bubble(t, func(t *testing.T) {
@@ -109,33 +88,4 @@ func TestUnfinishedRerunKeepsItsKeyAndDoesNotMoveToV0130(t *testing.T) {
 			w.want(got.Job.InheritsKey(), true)
 		})
 	}
-}
-
-func TestHeldJobDoesNotMoveToAPeerThatCannotCheckIt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		w := newWorld(t, "a", "b")
-		a, held := w.nodes["a"], w.job("u")
-		held.OrderHeld = true
-		_, err := a.Insert(t.Context(), held, store.Default)
-		a.ok(err)
-		a.add("u", 3)
-		a.giver.Transport = olderPeer{w, func(h store.Handed) bool { return h.Job.OrderHeld }}
-		w.want(a.drain(time.Minute), handoff.Report{Handed: 3, Left: 1})
-	})
-}
-
-func TestV0120GetsFinishedJobsOnlyWithinTheirMinimumRetention(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		w, b, _ := copyWorld(t)
-		recent, old := w.finished("u"), w.finished("u")
-		recent.State.HistoryFrom = time.Now().Add(time.Minute).UnixMilli()
-		old.State.HistoryFrom = time.Now().UnixMilli()
-		g := w.nodes["a"].giver
-		g.Transport = olderPeer{w, func(h store.Handed) bool { return h.State.ExpiresAt > recent.State.HistoryFrom }}
-		g.Finished = func(context.Context) iter.Seq2[store.Handed, error] {
-			return func(yield func(store.Handed, error) bool) { _ = yield(old, nil) && yield(recent, nil) }
-		}
-		w.want(w.nodes["a"].drain(time.Minute), handoff.Report{Copied: 1})
-		w.want(b.ids[recent.Job.ID], true)
-	})
 }

@@ -3,7 +3,6 @@ package handoff
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -74,10 +73,6 @@ func (g *Giver) post(ctx context.Context, peer Peer, path string, work []store.H
 	switch {
 	case lacksField && slices.ContainsFunc(work, inheritsKey) && !slices.ContainsFunc(work, isUnfinished):
 		return g.post(ctx, peer, path, withoutInheritedKeys(work))
-	case lacksField && slices.ContainsFunc(work, isHistory):
-		return nil, invalidBatch, errKeepsNoHistory
-	case lacksField && slices.ContainsFunc(work, hasOptionalField):
-		return g.post(ctx, peer, path, withoutOptionalFields(work))
 	case lacksField:
 		return nil, invalidBatch, fmt.Errorf("the peer lacks a field of the job, and must be upgraded: %.200s", text)
 	case got.StatusCode == http.StatusBadRequest || got.StatusCode == http.StatusRequestEntityTooLarge:
@@ -103,35 +98,6 @@ func withoutInheritedKeys(work []store.Handed) []store.Handed {
 	for i, h := range work {
 		work[i].Job = new(*h.Job)
 		work[i].Job.Inherited, work[i].Job.Request.Submitted = job.InheritedKey{}, job.PayloadHash{}
-	}
-	return work
-}
-
-// needsCheck reports whether a job may be a repeat that has yet to run. v0.12.0 would run it, and so must reject it.
-func needsCheck(h store.Handed) bool { return h.Snapshot().MayBeRepeat() && h.Line() == job.Calls }
-
-// errKeepsNoHistory means that a batch has jobs which v0.12.0 would have deleted by now.
-var errKeepsNoHistory = errors.New("the peer keeps no history")
-
-// isHistory reports whether a job is finished and beyond its minimum retention.
-func isHistory(h store.Handed) bool {
-	return h.Finished() && h.State.HistoryFrom != 0 && h.State.HistoryFrom <= time.Now().UnixMilli()
-}
-
-func hasOptionalField(h store.Handed) bool {
-	hasHistory := h.State.HistoryFrom != 0 || h.State.KeyUntil != 0 || h.State.KeyLapsed
-	return hasHistory || h.Job.Request.PublicOnly || h.Job.OrderHeld && !needsCheck(h)
-}
-
-// withoutOptionalFields returns a batch for v0.12.0, which rejects those fields. Without PublicOnly, the jobs have the
-// rule of those that such a node accepts itself.
-func withoutOptionalFields(work []store.Handed) []store.Handed {
-	work = slices.Clone(work)
-	for i, h := range work {
-		work[i].Job = new(*h.Job)
-		work[i].Job.Request.PublicOnly = false
-		work[i].Job.OrderHeld = needsCheck(h)
-		work[i].State = h.State.WithoutHistory()
 	}
 	return work
 }

@@ -101,7 +101,7 @@ func (m *Monitor) Differing() (ids []string) {
 	return ids
 }
 
-// Refresh asks all members now. It returns those that have not responded or run v0.12.0.
+// Refresh asks all members now. It returns those that have not responded.
 func (m *Monitor) Refresh(ctx context.Context) (unknown []string) {
 	_, unknown = exchange.AskAll(m.Peers, func(id string) (struct{}, error) { return struct{}{}, m.exchangeWith(ctx, id) })
 	return unknown

@@ -61,8 +61,7 @@ type candidate struct {
 	ID      job.ID      `cbor:"1,keyasint"`
 	Key     job.KeyHash `cbor:"2,keyasint"`
 	Request [32]byte    `cbor:"3,keyasint"`
-	// Order makes an earlier job with the same idempotency key and order key a twin, whatever its request. v0.12.0
-	// ignores it.
+	// Order makes an earlier job with the same idempotency key and order key a twin, whatever its request.
 	Order job.OrderHash `cbor:"4,keyasint,omitzero"`
 	// Fingerprint finds a twin with other credentials or trace headers. v0.13.0 ignores it.
 	Fingerprint job.PayloadHash `cbor:"5,keyasint,omitzero"`
@@ -233,7 +232,7 @@ func (s *Service) stateOf(ctx context.Context, t twin) (state job.State, err err
 	return state, err
 }
 
-// payloadOf returns as much of a twin's result as its node has, or nil if that runs v0.12.0.
+// payloadOf returns as much of a twin's result as its node has, or nil if it has none.
 func (s *Service) payloadOf(ctx context.Context, t twin) (payload []byte, err error) {
 	if t.node == s.SelfID {
 		if payload, err = s.Store.Payload(ctx, t.ID); errors.Is(err, store.ErrNotFound) {
@@ -244,13 +243,10 @@ func (s *Service) payloadOf(ctx context.Context, t twin) (payload []byte, err er
 	ctx, cancel := context.WithTimeout(ctx, payloadTimeout)
 	defer cancel()
 	err = s.Peers.Get(ctx, t.node, path+"/"+t.ID.String()+"/payload", func(status int, body io.Reader) error {
-		switch status {
-		case http.StatusNotFound:
-			return nil
-		case http.StatusOK:
-			return cborcodec.Read(body, &payload)
+		if status != http.StatusOK {
+			return fmt.Errorf("status %d", status)
 		}
-		return fmt.Errorf("status %d", status)
+		return cborcodec.Read(body, &payload)
 	})
 	return payload, err
 }
@@ -280,7 +276,7 @@ func (s *Service) serveState(w http.ResponseWriter, r *http.Request) {
 		httpjson.Error(w, http.StatusNotFound, err.Error())
 		return
 	}
-	cborcodec.Respond(w, found.State.WithoutHistory()) // v0.12.0 holds a key until the expiry
+	cborcodec.Respond(w, found.State)
 }
 
 func (s *Service) servePayload(w http.ResponseWriter, r *http.Request) {

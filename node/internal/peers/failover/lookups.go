@@ -85,8 +85,7 @@ func (s *Service) findKey(ctx context.Context, q *job.Request) *intake.Remote {
 	return cmp.Or(found...).For(q)
 }
 
-// keyQuery asks for the job of which a request is a duplicate. v0.12.0 sends no payload, so it gets no job that holds
-// its key only for repeats.
+// keyQuery asks for the job of which a request is a duplicate.
 type keyQuery struct {
 	job.Key
 	job.Hashes

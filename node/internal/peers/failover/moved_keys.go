@@ -2,7 +2,6 @@ package failover
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/digests"
@@ -37,7 +36,7 @@ func (s *Service) fetchMovedKeys(ctx context.Context) {
 		} else if _, fetched := s.movedKeys.Load(region); !fetched {
 			keys := keylookup.NewKeyFilter()
 			theirs, err := call[keylookup.KeyFilter](ctx, s.regions(), region, keyFilterPath, true)
-			if keys.Merge(theirs); err == nil || errors.Is(err, errors.ErrUnsupported) { // v0.12.0 has freed the keys
+			if keys.Merge(theirs); err == nil {
 				s.movedKeys.Store(region, keys)
 			}
 		}

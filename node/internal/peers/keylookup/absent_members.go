@@ -41,7 +41,7 @@ type contact struct {
 	seenAt  time.Time // or else when this node learned of the member
 	process process
 	retired bool  // the process has stopped without ordered jobs
-	clock   int64 // the member's time at seenAt, in Unix µs; 0 from v0.12.0
+	clock   int64 // the member's time at seenAt, in Unix µs; 0 if it is unknown
 }
 
 // observe records a message of the peer.

@@ -66,7 +66,7 @@ type request struct {
 type response struct {
 	// Job is the job that has the key, or nil.
 	Job *Found `json:"job,omitempty"`
-	// Repeat replaces Job if that has Found.OnlyRepeats, for which v0.12.0 would reject another payload.
+	// Repeat replaces Job if that has Found.OnlyRepeats.
 	Repeat *Found `json:"repeat,omitempty"`
 	// LeftBy is the ID of a member that may have stopped with the key's job. The sender may have started since.
 	LeftBy string `json:"left_by,omitempty"`
@@ -90,9 +90,8 @@ type response struct {
 	Process process      `json:"process,omitzero"`
 	// Clock is the node's time, in Unix µs.
 	Clock int64 `json:"clock,omitempty"`
-	// Each has a response for each of request.Keys. v0.12.0 sends those only after it has seen TakesGroups.
-	Each        []response `json:"each,omitempty"`
-	TakesGroups bool       `json:"takes_groups,omitempty"`
+	// Each has a response for each of request.Keys.
+	Each []response `json:"each,omitempty"`
 }
 
 // completes reports whether r has the parts that q has asked for.
@@ -147,7 +146,7 @@ func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		resp.Routes = s.RouteOwners.Report()
 		resp.Routes.Draining = s.Draining()
 	}
-	resp.Process, resp.TakesGroups = s.process(), true
+	resp.Process = s.process()
 	resp.Clock = time.Now().UnixMicro()
 	if q.Order != nil && s.Ordered != nil {
 		resp.Order = s.reportOrdered(r.Context(), q.Order)

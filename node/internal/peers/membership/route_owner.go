@@ -120,8 +120,8 @@ func (c *Cluster) Unreachable(id string) bool {
 	return c.cfg.RouteOwners.StateOf(id) == cluster.Offline
 }
 
-// Probed is routeowner.Table.Probed.
-func (c *Cluster) Probed(id string) (unreachable, older bool) { return c.cfg.RouteOwners.Probed(id) }
+// ProbeFailed is routeowner.Table.ProbeFailed.
+func (c *Cluster) ProbeFailed(id string) bool { return c.cfg.RouteOwners.ProbeFailed(id) }
 
 // OwnedTargets returns the targets whose calls this node schedules and has lately had.
 func (c *Cluster) OwnedTargets() []string {

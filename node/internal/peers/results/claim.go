@@ -95,10 +95,6 @@ func (r *Region) claim(ctx context.Context, key job.Key, id job.ID, attempt time
 	if r == nil || !r.cfg.Claims {
 		return nil, nil
 	}
-	if holder := r.findMirror(ctx, key); holder != nil {
-		r.metrics.claims.WithLabelValues(duplicate).Inc()
-		return holder, nil
-	}
 	c := r.newClaim(key, id, attempt, careful)
 	for limit := time.Now().Add(contentionWait); ; {
 		text, err := r.sendClaim(ctx, c, careful)
@@ -132,10 +128,8 @@ func (r *Region) Find(ctx context.Context, key job.Key) *Holder {
 	if err != nil {
 		return nil
 	}
-	if holder, _ := r.holderOf(text, key); holder != nil {
-		return holder
-	}
-	return r.findMirror(ctx, key)
+	holder, _ := r.holderOf(text, key)
+	return holder
 }
 
 // holderOf decodes the value at a key. It returns the job that owns the key, or wait == true if another node has claimed the key.

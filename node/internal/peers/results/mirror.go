@@ -11,7 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// An ambiguous key has values under a name of its own. They are mirrored under its wire hash, where v0.12.0 and other
+// An ambiguous key has values under a name of its own. They are mirrored under its wire hash, where other
 // applications read them, unless another user's key has that name. The key whose user ID has no colon may evict a
 // mirror, because it has no other name.
 
@@ -65,16 +65,6 @@ func (r *Region) mirrorsOf(c valkey.Client, list []record) (commands []valkey.Co
 		}
 	}
 	return commands
-}
-
-// findMirror returns the job of an ambiguous key from the entry under its wire hash, or nil. v0.12.0 writes no other.
-func (r *Region) findMirror(ctx context.Context, key job.Key) *Holder {
-	if !isAmbiguous(key) {
-		return nil
-	}
-	text, _ := r.get(ctx, r.cfg.Prefix+key.WireHash()) // the command for the key's own name reports an outage
-	holder, _ := r.holderOf(text, key)
-	return holder
 }
 
 // evictMirror deletes the value at a key's own name if it is another user's entry, and reports whether it has.

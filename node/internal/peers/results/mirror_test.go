@@ -33,13 +33,3 @@ func TestCollidingKeysEachKeepTheirEntryAndResult(t *testing.T) {
 	b.wantResult(first, "first")
 	a.wantResult(second, "second")
 }
-
-func TestAmbiguousKeyOfV0120IsFound(t *testing.T) {
-	t.Parallel()
-	s, a, b := pair(t)
-	old := a.job("acme:eu", "7")
-	s.Do("SET", entryKey(old), `{"job_id":"`+old.ID.String()+`","status":"completed"}`)
-	s.Do("SET", resultKey(old), results.Snapshot(ended(old, "old"), nil, 100))
-	b.wantDuplicate(b.job("acme:eu", "7"), old, job.Completed)
-	b.wantResult(old, "old")
-}

@@ -32,9 +32,7 @@ type Report struct {
 	Draining bool `json:"draining,omitempty"`
 	// Orphans means that the node keeps calls for their clients' retries.
 	Orphans bool `json:"orphans,omitempty"`
-	// SpreadsAnswers is always set. Without it, v0.12.0 sends every chat to its route's owner.
-	SpreadsAnswers bool `json:"spreads_answers,omitempty"`
-	// DividesTotals is always set. v0.12.0 lacks it, and applies a limit without shared: true to each node.
+	// DividesTotals is always set. Without it, v0.13.0 stops dividing the limits that lack shared: true.
 	DividesTotals bool `json:"divides_totals,omitempty"`
 	// Unreachable marks the report that stands in for that of a peer whose probe has failed.
 	Unreachable bool `json:"-"`
@@ -130,7 +128,6 @@ func (t *Table) release(target string) {
 // Report returns this node's report.
 func (t *Table) Report() *Report {
 	r := &Report{Unavailable: t.unavailable(), Learning: t.learning(), Claims: make(map[string]int64)}
-	r.SpreadsAnswers = true
 	r.DividesTotals = true
 	r.Orphans = t.cfg.HasOrphans != nil && t.cfg.HasOrphans()
 	if t.cfg.Loads != nil {
@@ -220,12 +217,12 @@ func (t *Table) StateOf(id string) cluster.State {
 	return cluster.Active
 }
 
-// Probed returns whether the latest probe of a peer has failed, or has found v0.12.0.
-func (t *Table) Probed(id string) (unreachable, older bool) {
+// ProbeFailed reports whether the latest probe of a peer has failed.
+func (t *Table) ProbeFailed(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.peers[id]
-	return r != nil && r.Unreachable, r != nil && !r.Unreachable && !r.DividesTotals
+	return r != nil && r.Unreachable
 }
 
 // Loads returns the latest Report.Loads of a peer, or nil. The caller must not modify it.

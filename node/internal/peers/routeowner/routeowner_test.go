@@ -114,8 +114,8 @@ func TestLearningNodeYieldsOnlyToAPeerWithAShare(t *testing.T) {
 	}
 }
 
-func TestV0120LearnsThatChatsAreSpread(t *testing.T) {
-	if !New(Config{Unavailable: func() bool { return false }}).Report().SpreadsAnswers {
-		t.Error("the report lacks SpreadsAnswers")
+func TestV0130LearnsThatTotalsAreDivided(t *testing.T) {
+	if !New(Config{Unavailable: func() bool { return false }}).Report().DividesTotals {
+		t.Error("the report lacks DividesTotals")
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// RegionPath is Path for borrowers in other regions. v0.12.0 would mistake them for members, and lacks this route.
+// RegionPath is Path for borrowers in other regions.
 const RegionPath = "/internal/regions/leases"
 
 // regionSeparator is in no name of a region or a node.

@@ -30,8 +30,8 @@ type Divider struct {
 	Service *Service
 	SelfID  string
 	Members exchange.Peers
-	// Probed returns the result of a member's latest probe: whether it has failed, or the member runs v0.12.0.
-	Probed func(id string) (unreachable, older bool)
+	// Unreachable reports whether a member's latest probe has failed.
+	Unreachable func(id string) bool
 	// LookupIP is nil on a node that is alone.
 	LookupIP func(ctx context.Context, host string) ([]netip.Addr, error)
 
@@ -42,16 +42,11 @@ type Divider struct {
 	Retired func(region string) bool
 	Drained func() bool
 
-	mu      sync.Mutex // guards the fields below
-	members map[string]memberState
+	mu      sync.Mutex           // guards the fields below
+	members map[string]time.Time // when each last responded
 	others  map[string]*regionState
 	own     *fleetTotals
 	ownOf   int // the Policy.changes from which own was derived
-}
-
-type memberState struct {
-	seen  time.Time
-	older bool
 }
 
 // Run follows the members and the regions until ctx ends. It always returns nil.
@@ -85,19 +80,18 @@ func (d *Divider) Update() {
 }
 
 func (d *Divider) division(now time.Time) (next division) {
-	members := map[string]memberState{}
+	members := map[string]time.Time{}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, id := range d.Members.PeerIDs() {
-		m := d.members[id]
-		if unreachable, older := d.Probed(id); !unreachable {
-			m = memberState{now, older}
+		seen := d.members[id]
+		if !d.Unreachable(id) {
+			seen = now
 		}
-		if now.Sub(m.seen) > memberGrace {
+		if now.Sub(seen) > memberGrace {
 			continue
 		}
-		members[id] = m
-		next.older = next.older || m.older
+		members[id] = seen
 		if next.peers++; id < d.SelfID {
 			next.rank++
 		}
@@ -158,7 +152,6 @@ type shareLog struct {
 	policy  *Policy
 	changes int
 	due     time.Time // zero if changes is logged
-	older   bool
 	logged  map[lending.Key][]any
 }
 
@@ -177,10 +170,6 @@ func (l *shareLog) update(now time.Time) {
 		return
 	}
 	l.due = time.Time{}
-	if p.division.older && !l.older {
-		p.logger.Info("a member runs v0.12.0, so only limits with shared: true are totals, and only for this region")
-	}
-	l.older = p.division.older
 	for _, key := range p.entries() {
 		attrs := p.shareAttrs(key)
 		if attrs != nil && !slices.Equal(attrs, l.logged[key]) {

@@ -163,7 +163,7 @@ func (p *Policy) capToPool(host string, s pace.Settings) pace.Settings {
 	live, _ := p.poolCapacity(id, share)
 	s.Adaptive = false // the members have the adaptive limits
 	hasTotal := p.terms(totalKey(host)) != lending.Terms{}
-	if !hasTotal { // as in v0.12.0, the leases on the members then cover the pool's own rate
+	if !hasTotal { // the leases on the members then cover the pool's own rate
 		s.Parts.Loan = pace.Loan{Shares: share.Rate - 1}
 	}
 	kept := s.Own().MaxConcurrent

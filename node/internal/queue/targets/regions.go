@@ -2,7 +2,6 @@ package targets
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"net/http"
 	"reflect"
@@ -148,7 +147,7 @@ func (d *Divider) exchangeTotals(ctx context.Context) {
 			ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 			defer cancel()
 			m, err := exchange.Send(ctx, d.Regions, name, RegionPath, d.report())
-			if err == nil || errors.Is(err, errors.ErrUnsupported) { // a region of v0.12.0 shares no totals
+			if err == nil {
 				m.Region = name
 				d.record(m)
 			}

@@ -40,9 +40,6 @@ func (p *Policy) AwaitsShare() bool {
 	p.mu.RLock()
 	unknown, pools, listed := p.nodes == 0, p.pools, p.targets.Backends
 	anyShared := unknown && len(p.sharedSlots()) > 0
-	if p.division.older {
-		listed = nil
-	}
 	p.mu.RUnlock()
 	return anyShared || unknown && pools != nil && pools.AnyBut(listed)
 }

@@ -27,7 +27,6 @@ type total struct {
 type division struct {
 	peers   int  // the other members that are reachable
 	rank    int  // how many of those have a lower ID
-	older   bool // one runs v0.12.0, in which only Shared limits are totals, and only for the cluster
 	drained bool // an operator has drained this region
 	regions []region
 }
@@ -96,8 +95,6 @@ func (p *Policy) entry(key lending.Key) Target {
 // totalOf returns the totals of a key whose entry is t.
 func (p *Policy) totalOf(key lending.Key, t Target) (sum total) {
 	switch {
-	case p.division.older && (key.Part != "" || !t.Shared):
-		return total{}
 	case key.Part == lending.PartPublic:
 		return total{Backends: p.listed[key.Host].limits}
 	case !t.hasTotals():
@@ -120,7 +117,7 @@ func (p *Policy) totalOf(key lending.Key, t Target) (sum total) {
 // fleetTotalOf is totalOf for the limits that other regions may share.
 func (p *Policy) fleetTotalOf(key lending.Key, t Target) total {
 	sum := p.totalOf(key, t)
-	if sum == (total{}) || p.division.older || t.Regional || t.PerNode {
+	if sum == (total{}) || t.Regional || t.PerNode {
 		return total{}
 	}
 	switch pool, listed := p.listed[key.Host]; {
@@ -182,7 +179,7 @@ func (p *Policy) regionsOf(key lending.Key, t Target, sum total) (count, rank in
 // nodesOf returns how many nodes divide the limits of an entry, or 0 while that is unknown. Only the reachable nodes
 // count, unless the limit is Shared, or is the capacity that the members of a pool register.
 func (p *Policy) nodesOf(key lending.Key, t Target) (nodes int, lenient bool) {
-	if t.Shared || p.division.older {
+	if t.Shared {
 		return p.nodes, false
 	}
 	if _, isPool := job.PoolOfHost(key.Host); isPool && key.Part == "" && p.listed[key.Host].all == 0 {

@@ -13,10 +13,9 @@ import (
 func TestWrittenLimitsAreDividedAmongReachableMembers(t *testing.T) {
 	written := Targets{Default: Target{RPS: 30, MaxConcurrent: 7, Written: Written{RPS: true, MaxConcurrent: true}}}
 	s := newService(t, Config{Store: blockingStore{}, Logger: (&logbook.Book{}).Logger(), Targets: written, Webhooks: written})
-	var older bool
 	d := &Divider{
 		Service: s, SelfID: "a", Members: exchange.List{IDs: []string{"b", "c", "gone"}},
-		Probed: func(id string) (bool, bool) { return id == "gone", older && id == "c" },
+		Unreachable: func(id string) bool { return id == "gone" },
 	}
 	want := func(host string, rps float64, slots int) {
 		t.Helper()
@@ -42,10 +41,7 @@ func TestWrittenLimitsAreDividedAmongReachableMembers(t *testing.T) {
 	if s.policy.AwaitsShare() {
 		t.Error("the node waits for its share")
 	}
-	older = true
-	d.Update()
-	want("api.test", 30, 7)
-	d.Probed = func(string) (bool, bool) { return true, false }
+	d.Unreachable = func(string) bool { return true }
 	if soon, late := d.division(time.Now()), d.division(time.Now().Add(2*memberGrace)); soon.peers != 2 || late.peers != 0 {
 		t.Errorf("after failed probes, %d and then %d peers count, want 2 and 0", soon.peers, late.peers)
 	}
