@@ -107,6 +107,7 @@ var endpoints = []struct {
 		"DELETE /websocket/sessions",
 		"POST /pools/{pool}/members", "DELETE /pools/{pool}/members/{member}", "POST /targets/{host}/pause",
 		"POST /targets/{host}/resume", "PUT /targets/{host}/limits", "POST /cluster/forget/{node}",
+		"GET /operations", "DELETE /operations/{id}",
 		"POST /cluster/held/adopt", "POST /cluster/held/drop", "POST /cluster/takeover/{node}",
 		"POST /regions/{region}/drain", "POST /regions/{region}/resume", "POST /regions/{region}/takeover",
 	}},

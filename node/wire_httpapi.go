@@ -83,6 +83,12 @@ func (w *apiWiring) build(context.Context) error {
 			f.Configure(&c)
 		}
 	}
+	if c.Via != nil {
+		c.DeleteAnswers = func(deleted map[job.ID]bool) { c.Via.Answers().Delete(deleted) }
+	}
+	w.register(feature{Name: "stored operations", Run: func(ctx context.Context) error {
+		return c.Operations.Run(ctx, fleetjobs.Changes{Deps: c.Deps})
+	}})
 	w.routes = append(api.Routes(c), openapi.Route())
 	for _, f := range w.features {
 		w.routes = append(w.routes, f.Routes...)

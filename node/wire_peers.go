@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/inheritance"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keyorder"
@@ -28,7 +29,9 @@ type peerParts struct {
 	census census.Table
 	fanout fanout.Peers
 	state  *fleetstate.Table
-	taker  *handoff.Taker
+	// operations are the stored cancellations and deletions.
+	operations *operations.Service
+	taker      *handoff.Taker
 	// finished tracks the copies that a stop gives to other members.
 	finished membership.FinishedJobs
 	heir     *inheritance.Heir // nil if the store cannot hold jobs
@@ -66,9 +69,10 @@ func (w *peerWiring) build(ctx context.Context) error {
 	w.jobs.hookRunner.Suspends = func(e job.Entry) bool {
 		return w.mayBeInOtherRegion(w.transport.deliveries, w.jobs.webhooks, e.Lane, e.ID)
 	}
-	for _, add := range []func(context.Context) error{
-		w.addRegions, w.addTombstones, w.addCluster, w.addTaker, w.loadCensus, w.addInheritance,
-	} {
+	steps := []func(context.Context) error{
+		w.addRegions, w.addTombstones, w.addCluster, w.addTaker, w.addOperations, w.loadCensus, w.addInheritance,
+	}
+	for _, add := range steps {
 		if err := add(ctx); err != nil {
 			return err
 		}
@@ -113,6 +117,7 @@ func (w *peerWiring) jobJoined(j *job.Job) {
 		w.cluster.ClaimRoute(j.Request.Route)
 	}
 	w.batches.service.Joined(j)
+	w.operations.Arrived(j)
 	if w.jobs.order.Covers(j) {
 		w.jobs.order.Changed(j)
 	}
@@ -228,7 +233,7 @@ func (w *peerWiring) startReplication(ctx context.Context) error {
 	node := replication.Node{
 		Take: w.takeOver, Room: w.taker.Room, Release: w.taker.Lines.Release, Left: w.taker.Lines.Left,
 		Withdraw: w.withdraw, Scheduler: w.jobs.scheduler, Draining: w.draining.Load,
-		Interrupted: w.telemetry.calls.Interrupted,
+		Interrupted: w.telemetry.calls.Interrupted, Imported: w.operations.Arrived,
 	}
 	if w.cluster != nil {
 		node.Owner, node.Peers, node.Announce = w.cluster.OwnerOfJob, w.cluster, w.keys.Announce

@@ -39,10 +39,11 @@ type commands struct {
 	Save  backupCommand  `cmd:"" group:"Operation:" name:"backup" help:"Save a backup of a running node."`
 	Load  restoreCommand `cmd:"" group:"Operation:" name:"restore" help:"Create a node's files from a backup."`
 
-	Init  initCommand    `cmd:"" group:"Fleet:" help:"Write the secrets and settings of a whole fleet into a folder."`
-	Whole fleetCommand   `cmd:"" group:"Fleet:" name:"fleet" help:"Show what is wrong in any region or node, and what to do."`
-	Nodes clusterCommand `cmd:"" group:"Fleet:" name:"cluster" help:"Show the nodes of a cluster and the owner of a tenant."`
-	Fleet regionsCommand `cmd:"" group:"Fleet:" name:"regions" help:"Show the other regions, or drain one."`
+	Init  initCommand       `cmd:"" group:"Fleet:" help:"Write the secrets and settings of a whole fleet into a folder."`
+	Whole fleetCommand      `cmd:"" group:"Fleet:" name:"fleet" help:"Show what is wrong in any region or node, and what to do."`
+	Nodes clusterCommand    `cmd:"" group:"Fleet:" name:"cluster" help:"Show the nodes of a cluster and the owner of a tenant."`
+	Ops   operationsCommand `cmd:"" group:"Fleet:" name:"operations" help:"List or withdraw the cancellations and deletions stored for absent nodes."`
+	Fleet regionsCommand    `cmd:"" group:"Fleet:" name:"regions" help:"Show the other regions, or drain one."`
 
 	Valid      checkCommand      `cmd:"" group:"Setup:" name:"check" help:"Say whether a configuration is valid."`
 	Conf       configCommand     `cmd:"" group:"Setup:" name:"config" help:"Print the settings that a node would run with."`

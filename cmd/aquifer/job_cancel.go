@@ -56,6 +56,7 @@ func (c *cancelCommand) cancelMatching(p *process, node *client.Client) error {
 	}
 	ids := node.CancelMatchingFunc(context.Background(), q, func(n int) { webhooks += n })
 	err = printAll(p.stderr, noun, verb, ids, printJobID(p.stdout, c.JSON))
+	noteStored(p.stderr, q, err)
 	if webhooks > 0 {
 		_, _ = fmt.Fprintf(p.stderr, "%s queued; to drop those still pending, give the same filter to: aquifer job cancel --webhook pending --reason cancelled\n",
 			plural(webhooks, "webhook"))

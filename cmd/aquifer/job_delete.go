@@ -35,7 +35,7 @@ func (c *deleteCommand) Run(p *process, node *client.Client) error {
 			err = show(string(id))
 		}
 		if err != nil {
-			return c.explainDelete(err)
+			return c.explainFilter(err)
 		}
 	}
 	return nil
@@ -49,16 +49,9 @@ func (c *deleteCommand) deleteMatching(p *process, node *client.Client, show fun
 	defer c.Filter.noteLeftOut(p.stderr, q)
 	q.All = c.All
 	err = printAll(p.stderr, "job", "deleted", node.DeleteMatching(context.Background(), q), show)
+	noteStored(p.stderr, q, err)
 	if n := q.Totals.Kept; n > 0 {
 		_, _ = fmt.Fprintf(p.stderr, "%s kept: unfinished, with a pending webhook, or part of a batch\n", plural(n, "job"))
-	}
-	return c.explainDelete(err)
-}
-
-// explainDelete is explainFilter with a message for a node of v0.12.0, which has no DELETE /jobs.
-func (c *deleteCommand) explainDelete(err error) error {
-	if response, ok := errors.AsType[*client.Error](err); ok && response.Status == http.StatusMethodNotAllowed {
-		return fail(exitUsage, "the node at %s runs v0.12.0, which cannot delete jobs; use an upgraded node", c.shown())
 	}
 	return c.explainFilter(err)
 }
@@ -66,7 +59,7 @@ func (c *deleteCommand) explainDelete(err error) error {
 func (*deleteCommand) examples() string {
 	return `Examples:
   aquifer job delete ID
-  aquifer job delete --user alice --fleet
+  aquifer job delete --user alice
   aquifer job delete --until 7d
   aquifer job delete --status failed --target api.example.com
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,8 +37,8 @@ type filterFlags struct {
 // filterScope chooses the nodes whose jobs a filter selects.
 type filterScope struct {
 	Node   bool `xor:"scope" aliases:"local" help:"Only jobs of the node at --server. --local is the same."`
-	Region bool `xor:"scope" help:"The jobs of every node of its region. This is the default."`
-	Fleet  bool `xor:"scope" help:"The jobs of every node of every region."`
+	Region bool `xor:"scope" help:"The jobs of every node of its region. This is the default without --user."`
+	Fleet  bool `xor:"scope" help:"The jobs of every node of every region. This is the default with --user."`
 }
 
 // narrows reports whether a flag other than those of the scope is given.
@@ -48,8 +49,11 @@ func (f filterFlags) query() (client.Query, error) {
 	q := client.Query{
 		UserID: string(f.User), Status: job.Status(f.Status), Target: string(f.To), Webhook: job.WebhookState(f.Hook),
 		ResponseStatus: string(f.ResponseStatus), Reason: string(f.Reason), KeyPrefix: string(f.KeyPrefix), OrderKey: string(f.OrderKey),
-		Receiver: string(f.Receiver), Scope: scopeFlags(f.Scope).scope(client.ScopeRegion), LeftOut: new([]string),
+		Receiver: string(f.Receiver), Scope: scopeFlags(f.Scope).scope(""), LeftOut: new([]string),
 		Totals: new(client.Totals),
+	}
+	if q.UserID != "" {
+		q.Scope = cmp.Or(q.Scope, client.ScopeFleet) // v0.13.0 has another default
 	}
 	switch states := job.WebhookStates(); {
 	case q.Status != "" && q.Status != job.Queued && !q.Status.Ended():
@@ -68,14 +72,22 @@ func (f filterFlags) query() (client.Query, error) {
 
 // noteLeftOut names the regions that a finished query has left out, unless a flag has asked for that.
 func (f filterFlags) noteLeftOut(stderr io.Writer, q client.Query) {
-	if f.Scope.Fleet {
+	switch {
+	case q.Scope == client.ScopeFleet:
 		for _, region := range *q.LeftOut {
 			_, _ = fmt.Fprintf(stderr, "aquifer: warning: the emptied %s has not responded; "+
 				"if it still runs, it may have jobs that match\n", printable(region))
 		}
-	}
-	if f.Scope == (filterScope{}) && len(*q.LeftOut) > 0 {
+	case f.Scope == (filterScope{}) && len(*q.LeftOut) > 0:
 		_, _ = fmt.Fprintf(stderr, "aquifer: left out %s; --fleet includes all regions\n", printable(strings.Join(*q.LeftOut, ", ")))
+	}
+}
+
+// noteStored says that a finished change is stored for absent nodes, unless its error does.
+func noteStored(stderr io.Writer, q client.Query, err error) {
+	if id := q.Totals.OperationID; id != "" && err == nil {
+		_, _ = fmt.Fprintf(stderr, "stored as operation %s for the absent nodes, which apply it when they return; "+
+			"see aquifer operations\n", printable(id))
 	}
 }
 
@@ -132,6 +144,10 @@ func responseLost(err error) bool {
 // explainFilter is explain for a command with a filter.
 func (f nodeFlags) explainFilter(err error) error {
 	if skipped, ok := errors.AsType[*client.SkippedNodesError](err); ok {
+		if skipped.OperationID != "" {
+			return fail(exitFailed, "%s\nA node applies it as soon as it reaches the others. See aquifer operations.",
+				printable(skipped.Error()))
+		}
 		isRegion := func(name string) bool { return strings.HasPrefix(name, "region ") }
 		if slices.ContainsFunc(slices.Collect(maps.Keys(skipped.Nodes)), isRegion) {
 			return fail(exitFailed, "%s\nSee aquifer fleet. Run the command again once that region responds, or is taken over.", printable(skipped.Error()))

@@ -13,8 +13,8 @@ import (
 type wsListCommand struct {
 	User   nonEmpty `once:"" placeholder:"ID" help:"Only this user's sessions."`
 	Node   bool     `xor:"scope" help:"Only sessions of the node at --server."`
-	Region bool     `xor:"scope" help:"The sessions of every node of its region. This is the default."`
-	Fleet  bool     `xor:"scope" help:"With --user, the sessions of every node of every region."`
+	Region bool     `xor:"scope" help:"The sessions of every node of its region. This is the default without --user."`
+	Fleet  bool     `xor:"scope" help:"With --user, the sessions of every node of every region. This is the default then."`
 	JSON   bool     `name:"json" help:"Print each session as a line of JSON."`
 	nodeFlags
 }
@@ -50,6 +50,6 @@ func (c *wsListCommand) Run(p *process, node *client.Client) error {
 func (*wsListCommand) examples() string {
 	return `Examples:
   aquifer ws list
-  aquifer ws list --user ada --fleet --json | jq -r .key
+  aquifer ws list --user ada --json | jq -r .key
 `
 }

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -38,7 +37,7 @@ type Query struct {
 	OrderKey       string
 	// Since and Until bound the time at which a job finished or, while it is unfinished, was accepted. Until is exclusive.
 	Since, Until time.Time
-	// Scope is ScopeNode, ScopeRegion or ScopeFleet. The default is ScopeRegion.
+	// Scope is ScopeNode, ScopeRegion or ScopeFleet. The default is ScopeFleet for one user's jobs, and else ScopeRegion.
 	Scope string
 	// All confirms that CancelMatching or DeleteMatching may select every job. Without it, the node rejects such a query.
 	All bool
@@ -60,10 +59,13 @@ type Totals struct {
 	// Kept counts the jobs that a deletion has selected and left: unfinished ones, those with a pending webhook, and
 	// those of batches. A redrive leaves the calls that lack their credentials, and jobs that another has just redriven.
 	Kept int
+	// OperationID is set if a cancellation or a deletion was stored for the nodes that it could not reach.
+	OperationID string
 }
 
 func (t *Totals) add(p page) {
 	t.Kept += p.Kept
+	t.OperationID = p.OperationID
 	if oldest := time.UnixMilli(p.Oldest); p.Oldest != 0 && (t.Oldest.IsZero() || oldest.Before(t.Oldest)) {
 		t.Oldest = oldest
 	}
@@ -87,11 +89,14 @@ func (q Query) params() url.Values {
 }
 
 // SkippedNodesError ends an iteration that has not covered the jobs of every node. The results before it are valid.
+// There is none if a cancellation or a deletion is stored for those nodes, and all of them are known to be stopped.
 type SkippedNodesError struct {
 	// Nodes maps the ID of each such node, or "region NAME", to the reason.
 	Nodes map[string]string
 	// Away means that one of them has left its cluster or is a lost region, so that a retry fails too until it returns or is cleared.
 	Away bool
+	// OperationID is set if the change is stored for them. Their jobs may still run until they get it.
+	OperationID string
 }
 
 // Error names the nodes and the reasons.
@@ -103,6 +108,9 @@ func (e *SkippedNodesError) Error() string {
 			name = "node " + id
 		}
 		parts = append(parts, fmt.Sprintf("the jobs of %s were skipped: %s", name, e.Nodes[id]))
+	}
+	if e.OperationID != "" {
+		parts = append(parts, "the change is stored as operation "+e.OperationID+", but those jobs may still run")
 	}
 	return strings.Join(parts, "; ")
 }
@@ -140,7 +148,6 @@ func (c *Client) CancelMatchingFunc(ctx context.Context, q Query, queued func(we
 // Status and ResponseStatus it selects failed jobs. It skips jobs that have been redriven before, reruns that have worked, and
 // cancelled jobs unless Reason selects them. changes.Headers needs q.Target. Errors are as for CancelMatching.
 func (c *Client) RedriveMatching(ctx context.Context, q Query, changes HeaderChanges) iter.Seq2[Receipt, error] {
-	q.Scope = cmp.Or(q.Scope, ScopeRegion) // the default of v0.12.0 is ScopeNode
 	redrive := request{method: http.MethodPost, path: "/jobs/redrive", query: q.params(), body: changes.body()}
 	if q.Again {
 		redrive.query.Set("again", "true")
@@ -160,6 +167,8 @@ type page struct {
 	Webhooks     int       `json:"webhooks_queued"`
 	NextCursor   string    `json:"next_cursor"`
 	LeftOut      []string  `json:"left_out"`
+	OperationID  string    `json:"operation_id"`
+	MayStillRun  bool      `json:"may_still_run"`
 	SkippedNodes []struct {
 		NodeID string `json:"node_id"`
 		Error  string `json:"error"`
@@ -176,7 +185,7 @@ func (p *page) valid() bool {
 func paginate[T any](ctx context.Context, c *Client, first request, filter Query, items func(page) []T) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
-		q, skipped, away := first, make(map[string]string), false
+		q, skipped := first, &SkippedNodesError{Nodes: make(map[string]string)}
 		q.query = maps.Clone(q.query)
 		for more := true; more; {
 			p, err := fetch[page](ctx, c, q)
@@ -198,13 +207,17 @@ func paginate[T any](ctx context.Context, c *Client, first request, filter Query
 				}
 			}
 			for _, n := range p.SkippedNodes {
-				skipped[n.NodeID], away = n.Error, away || n.Away
+				skipped.Nodes[n.NodeID], skipped.Away = n.Error, skipped.Away || n.Away
+			}
+			skipped.OperationID = p.OperationID
+			if p.OperationID != "" && !p.MayStillRun { // only the last page has one
+				return
 			}
 			more = p.NextCursor != ""
 			q.query.Set("cursor", p.NextCursor)
 		}
-		if len(skipped) > 0 {
-			yield(none, &SkippedNodesError{Nodes: skipped, Away: away})
+		if len(skipped.Nodes) > 0 {
+			yield(none, skipped)
 		}
 	}
 }

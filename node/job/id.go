@@ -2,6 +2,7 @@ package job
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"io"
@@ -83,3 +84,9 @@ func (g IDs) New(now time.Time) (ID, error) {
 
 // MarshalText returns the same text as String, for logs and JSON.
 func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
+
+// FirstIDAt returns an ID that follows those of all jobs that were accepted before t.
+func FirstIDAt(t time.Time) (id ID) {
+	binary.BigEndian.PutUint64(id[:], uint64(t.UnixMilli())<<16) // an ID starts with 48 bits of its time
+	return id
+}

@@ -51,6 +51,8 @@ interface Page {
   redriven?: Receipt[];
   next_cursor?: string;
   skipped_nodes?: { node_id: string; error: string }[];
+  operation_id?: string;
+  may_still_run?: boolean;
 }
 
 /**
@@ -296,7 +298,7 @@ export class Client {
     json?: object,
   ): AsyncGenerator<Page, void> {
     // The node rejects an empty value. Dropping an undefined one instead would select more jobs than the caller meant.
-    const query = new URLSearchParams({ scope: "cluster" });
+    const query = new URLSearchParams();
     for (const [name, value] of Object.entries(filter)) query.set(name, String(value ?? ""));
     const skipped = new Map<string, string>();
     for (;;) {
@@ -305,10 +307,13 @@ export class Client {
       const page: Page = await response.json();
       yield page;
       for (const { node_id, error } of page.skipped_nodes ?? []) skipped.set(node_id, error);
-      if (!page.next_cursor) break;
+      if (!page.next_cursor) {
+        const storedForStopped = page.operation_id && !page.may_still_run;
+        if (skipped.size > 0 && !storedForStopped) throw new SkippedNodesError(skipped, page.operation_id);
+        return;
+      }
       query.set("cursor", page.next_cursor);
     }
-    if (skipped.size > 0) throw new SkippedNodesError(skipped);
   }
 
   /** Sends a short request, once a connection is free. */

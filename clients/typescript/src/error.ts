@@ -34,11 +34,16 @@ export class SkippedNodesError extends Error {
   override name = "SkippedNodesError";
   /** The reason for each other node, by its ID, and for each other region, by "region NAME". */
   readonly nodes: ReadonlyMap<string, string>;
+  /** Set if a cancellation or a deletion is stored for them. Their jobs may still run until they get it. */
+  readonly operationId: string | undefined;
 
-  constructor(nodes: ReadonlyMap<string, string>) {
+  constructor(nodes: ReadonlyMap<string, string>, operationId?: string) {
     const name = (id: string) => (id.includes(" ") ? id : `node ${id}`);
-    super([...nodes].map(([id, why]) => `the jobs of ${name(id)} were skipped: ${why}`).join("; "));
+    const parts = [...nodes].map(([id, why]) => `the jobs of ${name(id)} were skipped: ${why}`);
+    if (operationId) parts.push(`the change is stored as operation ${operationId}, but those jobs may still run`);
+    super(parts.join("; "));
     this.nodes = nodes;
+    this.operationId = operationId;
   }
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -24,13 +25,27 @@ type alreadyFinished struct {
 
 // cancel serves POST /jobs/{id}/cancel. It responds with the cancelled job.
 func (h *handler) cancel(w http.ResponseWriter, r *http.Request, id job.ID) int {
-	found, err := h.jobs.CancelJob(r.Context(), originOf(r), id)
+	var found fleetjobs.Found
+	err := h.endWork(r, id, operations.Cancel, func() (err error) {
+		found, err = h.jobs.CancelJob(r.Context(), originOf(r), id)
+		return err
+	})
 	if _, fromPeer := errors.AsType[*fleetjobs.PeerError](err); !fromPeer && fault.Is(err, fault.Conflict) {
 		state := found.Snapshot.State
 		body := alreadyFinished{apiwire.AsFault(err).Detail, id.String(), state.Phase(), state.Reason}
 		return writeJSON(w, http.StatusConflict, body)
 	}
 	return h.writeFound(w, r, found, err)
+}
+
+// endWork calls end if the request may change a job. If that job's node is away, the action is stored.
+func (h *handler) endWork(r *http.Request, id job.ID, action operations.Action, end func() error) error {
+	err := h.checkOwnJob(r, id)
+	if err == nil {
+		err = end()
+	}
+	stored := operations.Request{Action: action, User: caller.User(r.Context()), Job: id}
+	return h.jobs.StoreIfAway(r.Context(), originOf(r), stored, err)
 }
 
 // cancelByFilter serves POST /jobs/cancel, which cancels one page of the unfinished jobs that match a filter.

@@ -11,16 +11,18 @@ import (
 
 // deletedJob is the response to DELETE /jobs/{id}.
 type deletedJob struct {
-	JobID   string `json:"job_id"`
-	Deleted bool   `json:"deleted"`
+	JobID       string `json:"job_id"`
+	Deleted     bool   `json:"deleted"`
+	OperationID string `json:"operation_id,omitzero"`
 }
 
-// deleteJob serves DELETE /jobs/{id}. It responds with 200 only if no node can have a copy left.
+// deleteJob serves DELETE /jobs/{id}. It responds with 200 only if no node can show a copy again.
 func (h *handler) deleteJob(w http.ResponseWriter, r *http.Request, id job.ID) int {
-	if err := h.jobs.DeleteJob(r.Context(), id, caller.User(r.Context())); err != nil {
+	operationID, err := h.jobs.DeleteJob(r.Context(), id, caller.User(r.Context()))
+	if err != nil {
 		return h.fail(w, r, err)
 	}
-	return writeJSON(w, http.StatusOK, deletedJob{id.String(), true})
+	return writeJSON(w, http.StatusOK, deletedJob{id.String(), true, operationID})
 }
 
 // deleteByFilter serves DELETE /jobs, which deletes one page of the finished jobs that match a filter.

@@ -74,10 +74,10 @@ func Routes(c Config) []mux.Route {
 		h.aboutJob("GET /jobs/{id}", h.getJob),
 		stream,
 		h.forUsers("DELETE /jobs/{id}", mux.UserInHandler, h.withID(h.deleteJob)),
-		h.aboutJob("POST /jobs/{id}/cancel", h.cancel),
+		h.forUsers("POST /jobs/{id}/cancel", mux.UserInHandler, h.withID(h.cancel)),
 		h.aboutJob("POST /jobs/{id}/redrive", h.redrive),
 		h.aboutJob("POST /jobs/{id}/webhook/redrive", h.redeliver),
-		h.aboutJob("POST /jobs/{id}/webhook/cancel", h.dropWebhook),
+		h.forUsers("POST /jobs/{id}/webhook/cancel", mux.UserInHandler, h.withID(h.dropWebhook)),
 		h.forUsers("GET /results", mux.UserParam, h.result),
 		h.declare("GET /targets", mux.API, h.targets),
 		h.declare("GET /targets/{host}", mux.API, h.target),
@@ -103,9 +103,6 @@ func (h *handler) newJobService() *fleetjobs.Service {
 	c := fleetjobs.Config{
 		Deps: h.Deps, Cluster: h.Cluster, Moves: h.Failover, Intake: h.Intake, Hub: h.Hub,
 		Memory: h.Memory, Decoding: &h.decoding, Failures: h.failures,
-	}
-	if h.Via != nil {
-		c.DeleteAnswers = func(deleted map[job.ID]bool) { h.Via.Answers().Delete(deleted) }
 	}
 	return fleetjobs.New(c)
 }
@@ -155,6 +152,11 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 		result := h.forUsers("GET /results/call", mux.UserHeader, h.callResult)
 		result.BackendAuth, result.MarkAdmin = true, true
 		all = append(all, response, result)
+	}
+	if h.Operations != nil {
+		all = append(all,
+			h.declare("GET /operations", mux.Admin, h.listOperations),
+			h.declare("DELETE /operations/{id}", mux.Admin, h.withdrawOperation))
 	}
 	if h.Pools != nil {
 		all = append(all,

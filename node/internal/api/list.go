@@ -14,7 +14,7 @@ func (h *handler) list(w http.ResponseWriter, r *http.Request) int {
 	if err != nil {
 		return h.fail(w, r, err)
 	}
-	from, scope := originOf(r), fanout.Region
+	from, scope := originOf(r), fleetjobs.DefaultScope(params)
 	if from.Peer { // a member asks for this node's part of its own list
 		scope = fanout.Node
 	}

@@ -72,17 +72,22 @@ func (h *handler) countRedrivenCall(q *job.Request) {
 // holds wherever the job is.
 func (h *handler) onlyOwnJob(serve jobEndpoint) jobEndpoint {
 	return func(w http.ResponseWriter, r *http.Request, id job.ID) int {
-		user := caller.User(r.Context())
-		if user == "" {
-			return serve(w, r, id)
-		}
-		head, err := h.jobs.Head(r.Context(), id)
-		switch {
-		case err != nil:
+		if err := h.checkOwnJob(r, id); err != nil {
 			return h.fail(w, r, err)
-		case head.UserID != user:
-			return h.fail(w, r, fault.New(fault.NotFound, "job not found"))
 		}
 		return serve(w, r, id)
 	}
+}
+
+// checkOwnJob returns a NotFound fault if a request has the token of another user than a job's.
+func (h *handler) checkOwnJob(r *http.Request, id job.ID) error {
+	user := caller.User(r.Context())
+	if user == "" {
+		return nil
+	}
+	head, err := h.jobs.Head(r.Context(), id)
+	if err == nil && head.UserID != user {
+		return fault.New(fault.NotFound, "job not found")
+	}
+	return err
 }

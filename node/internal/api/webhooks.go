@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -25,7 +26,11 @@ func selectedState(r *http.Request) job.WebhookState {
 
 // dropWebhook serves POST /jobs/{id}/webhook/cancel, which fails a pending delivery.
 func (h *handler) dropWebhook(w http.ResponseWriter, r *http.Request, id job.ID) int {
-	reply, err := h.jobs.DropWebhook(r.Context(), originOf(r), id, selectedState(r))
+	var reply *fleetjobs.Reply
+	err := h.endWork(r, id, operations.DropWebhooks, func() (err error) {
+		reply, err = h.jobs.DropWebhook(r.Context(), originOf(r), id, selectedState(r))
+		return err
+	})
 	body := webhookChange{JobID: id.String()}
 	body.Webhook.State = job.WebhookFailed
 	return h.respond(w, r, reply, err, func() int { return writeJSON(w, http.StatusOK, body) })

@@ -55,6 +55,8 @@ type Config struct {
 	Confine func(context.Context) context.Context
 	// Revoked reports whether a job must be cancelled, because its user has lost the last token. It may be nil.
 	Revoked func(*job.Job) bool
+	// Cancelled reports whether a job must be cancelled, because a cancellation has missed it. It may be nil.
+	Cancelled func(context.Context, job.Snapshot) bool
 	// Mover reports whether a job gets an attempt beyond its last, because another node can connect. It may be nil.
 	Mover interface {
 		Spares(ctx context.Context, line job.Line, e job.Entry, class job.ErrorClass) bool
@@ -196,7 +198,7 @@ func (w *Worker) beginAndSend(ctx context.Context, run *jobRun, answer *Answer) 
 	switch {
 	case run.reason() != "":
 		return w.cancelUnsent(ctx, run, run.reason())
-	case w.Revoked != nil && w.Revoked(run.Job):
+	case w.Revoked != nil && w.Revoked(run.Job), w.Cancelled != nil && w.Cancelled(run, run.Snapshot):
 		return w.cancelUnsent(ctx, run, job.ReasonCancelled)
 	case run.Job.Expired(time.Now()): // the deadline passed while the store was slow
 		return w.expire(ctx, run)

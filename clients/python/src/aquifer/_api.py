@@ -110,7 +110,7 @@ class API:
 
     def _filtered(self, method: str, path: str, where: Mapping[str, object], body: object = None) -> httpx2.Request:
         # The node rejects an empty value. Dropping a None instead would select more jobs than the caller meant.
-        params = {"scope": "cluster"} | {name: "" if value is None else str(value) for name, value in where.items()}
+        params = {name: "" if value is None else str(value) for name, value in where.items()}
         return self._http.build_request(method, self._base + path, params=params, json=body, headers=self._headers)
 
     def append(self, session_id: str, message_id: str, payload: object, name: SessionName) -> httpx2.Request:

@@ -35,15 +35,22 @@ class MapError(Exception):
 
 
 class SkippedNodesError(Exception):
-    """A filter was applied to the jobs of only some nodes. nodes maps each other ID or "region NAME" to the reason."""
+    """A filter was applied to the jobs of only some nodes. nodes maps each other ID or "region NAME" to the reason.
 
-    def __init__(self, nodes: dict[str, str]) -> None:
-        super().__init__(nodes)
+    operation_id is set if a cancellation or a deletion is stored for them. Their jobs may still run until they get it.
+    """
+
+    def __init__(self, nodes: dict[str, str], operation_id: str | None = None) -> None:
+        super().__init__(nodes, operation_id)
         self.nodes = nodes
+        self.operation_id = operation_id
 
     def __str__(self) -> str:
         names = {node: node if " " in node else f"node {node}" for node in self.nodes}
-        return "; ".join(f"the jobs of {names[node]} were skipped: {why}" for node, why in self.nodes.items())
+        parts = [f"the jobs of {names[node]} were skipped: {why}" for node, why in self.nodes.items()]
+        if self.operation_id:
+            parts.append(f"the change is stored as operation {self.operation_id}, but those jobs may still run")
+        return "; ".join(parts)
 
 
 class SessionError(Exception):

@@ -20,6 +20,7 @@ class Pages[T]:
         self._field = field
         self._backoff = Backoff(patience)
         self._skipped: dict[str, str] = {}
+        self._operation_id: str | None = None
 
     def read(self, response: httpx2.Response) -> list[T]:
         """Return the items of the response to request, and move on to the next page."""
@@ -28,6 +29,9 @@ class Pages[T]:
             raise response_error(response)
         self._backoff.reset()
         self._skipped |= {node["node_id"]: node["error"] for node in page.get("skipped_nodes", [])}
+        self._operation_id = page.get("operation_id")
+        if self._operation_id and not page.get("may_still_run"):  # the stopped nodes apply it when they start
+            self._skipped.clear()
         if self.request and (cursor := page.get("next_cursor")):
             self.request.url = self.request.url.copy_set_param("cursor", cursor)
         else:
@@ -42,7 +46,7 @@ class Pages[T]:
 
     def check_complete(self) -> None:
         if self._skipped:
-            raise SkippedNodesError(self._skipped)
+            raise SkippedNodesError(self._skipped, self._operation_id)
 
 
 def paginate[T](http: Sender, pages: Pages[T]) -> Generator[T]:

@@ -46,7 +46,7 @@ class JobFilter(TypedDict, total=False):
     receiver: str  # the host of the webhook URL
     since: int
     until: int
-    scope: Literal["node", "region", "fleet", "cluster"]  # the default is region, which cluster also means
+    scope: Literal["node", "region", "fleet", "cluster"]  # by default fleet for one user, else region (cluster)
     limit: int  # the size of a page
 
 

@@ -73,7 +73,7 @@ func ParseFilter(query string) (fleetjobs.Filter, error) {
 	params.Del("before")
 	if before != 0 && params.Get("cursor") == "" {
 		end := time.UnixMilli(min(before, time.Now().Add(time.Hour).UnixMilli()))
-		params.Set("cursor", fleetjobs.CursorOf(fleetjobs.FirstIDAt(end)))
+		params.Set("cursor", fleetjobs.CursorOf(job.FirstIDAt(end)))
 	}
 	return fleetjobs.ParseFilter(params, fleetjobs.DefaultLimit, fanout.Fleet)
 }

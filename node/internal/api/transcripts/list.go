@@ -47,7 +47,7 @@ func (rd *Reader) list(w http.ResponseWriter, r *http.Request) {
 		user, err = userOf(r, params)
 	}
 	if err == nil {
-		scope, err = scopeOf(r, params, fanout.Region)
+		scope, err = scopeOf(r, params, defaultScope(user))
 	}
 	switch {
 	case err != nil:
@@ -61,6 +61,14 @@ func (rd *Reader) list(w http.ResponseWriter, r *http.Request) {
 	default:
 		rd.writePage(w, r, params, rd.pagesOf(scope, ""))
 	}
+}
+
+// defaultScope returns the scope of a list that names none. One user's sessions may be in any region.
+func defaultScope(user string) fanout.Scope {
+	if user != "" {
+		return fanout.Fleet
+	}
+	return fanout.Region
 }
 
 func (rd *Reader) listForPeer(w http.ResponseWriter, r *http.Request) {

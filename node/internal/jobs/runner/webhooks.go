@@ -36,6 +36,8 @@ type Webhooks struct {
 	Deliverer *webhook.Deliverer
 	// Suspends reports whether it has suspended a delivery in its queue, instead of letting it start.
 	Suspends func(job.Entry) bool
+	// Drops reports whether a delivery must be dropped, because a cancellation has missed it. It may be nil.
+	Drops func(context.Context, job.ID) bool
 	// SendLimit may be nil.
 	SendLimit *sendlimit.Limiter
 	// Wake notifies the scheduler of a retry that is due at the given time.
@@ -61,6 +63,10 @@ func (w *Webhooks) Run(_ context.Context, permit *queue.Turn) (v queue.Verdict) 
 	}()
 	a := w.inFlight.begin(w.Attempts, permit.Entry.ID)
 	defer w.inFlight.end(permit.Entry.ID, a)
+	if w.Drops != nil && w.Drops(a.Context, permit.Entry.ID) {
+		w.Abort(permit.Entry.ID)
+		return w.interrupted(a, permit.Entry.ID)
+	}
 	socket, ok := w.SendLimit.Acquire(a.Context, permit.Entry.Lane.Target, time.Now().Add(maxSocketWait))
 	if ok {
 		defer func() { w.SendLimit.Release(socket, v == queue.Ended) }()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/internal/worker/progress"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -38,10 +39,14 @@ func (s *Service) CancelJob(ctx context.Context, from Origin, id job.ID) (found 
 //
 // With webhook=pending, it drops the pending webhooks of finished jobs instead.
 func (s *Service) Cancel(ctx context.Context, from Origin, f Filter) (ChangePage, error) {
-	return s.apply(ctx, change{
+	action := operations.Cancel
+	if f.query.Webhook == job.WebhookPending {
+		action = operations.DropWebhooks
+	}
+	return s.applyOrStore(ctx, change{
 		from: from, filter: f, empty: ChangePage{Cancelled: []string{}},
 		serve: s.cancelPage, method: http.MethodPost, path: "/jobs/cancel",
-	})
+	}, action)
 }
 
 func (s *Service) cancelPage(ctx context.Context, from Origin, f Filter) (ChangePage, error) {
@@ -75,6 +80,7 @@ func (s *Service) cancelPage(ctx context.Context, from Origin, f Filter) (Change
 		found.Next = cursorAt(found.Jobs[rejected].ID)
 	}
 	page.PageEnd = found.end()
+	page.SkippedNodes = s.withAbsentHolders(page.SkippedNodes)
 	return page, nil
 }
 

@@ -32,6 +32,10 @@ type ChangePage struct {
 	OldestCreatedAt int64 `json:"oldest_created_at,omitzero"`
 	// WebhooksQueued counts the webhooks that report the cancellations.
 	WebhooksQueued int `json:"webhooks_queued,omitzero"`
+	// OperationID is set if the change is stored for absent nodes. MayStillRun is set if it has missed a node, unless it
+	// is stored and that node is known to be stopped.
+	OperationID string `json:"operation_id,omitzero"`
+	MayStillRun bool   `json:"may_still_run,omitzero"`
 	PageEnd
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -45,7 +44,7 @@ func changeFilter(sent url.Values, user string, prepare func(url.Values) error) 
 	}
 	params.Del("all") // the other members get params for a list
 	params.Del("again")
-	f, err := ParseFilter(params, MaxLimit, fanout.Region)
+	f, err := ParseFilter(params, MaxLimit, DefaultScope(params))
 	f.sent = url.Values{}
 	maps.Copy(f.sent, sent)
 	return f, err

@@ -2,10 +2,8 @@ package fleetjobs
 
 import (
 	"encoding/base64"
-	"encoding/binary"
 	"encoding/json/v2"
 	"strings"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -38,12 +36,6 @@ func parseCursor(s string) (job.ID, error) {
 
 func invalidCursor(s string) error {
 	return fault.New(fault.Invalid, "cursor must be the next_cursor of an earlier page, got %q", s)
-}
-
-// FirstIDAt returns an ID that follows those of all jobs that were accepted before t.
-func FirstIDAt(t time.Time) (id job.ID) {
-	binary.BigEndian.PutUint64(id[:], uint64(t.UnixMilli())<<16) // an ID starts with 48 bits of its time
-	return id
 }
 
 // fleetCursor is the position of a change with the scope Fleet.

@@ -8,50 +8,60 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// DeleteJob deletes a finished job. It succeeds only if no node can have a copy left. Unless user is empty, the job of
-// another user counts as not found. Peers use DeleteForPeer, so the sender is always a client.
-func (s *Service) DeleteJob(ctx context.Context, id job.ID, user string) error {
+// DeleteJob deletes a finished job. It succeeds only if no node can show a copy again, for which it may have stored an
+// operation. Unless user is empty, the job of another user counts as not found. Peers use DeleteForPeer, so the sender
+// is always a client.
+func (s *Service) DeleteJob(ctx context.Context, id job.ID, user string) (operationID string, _ error) {
 	q := Deletion{IDs: []job.ID{id}, User: user}
 	got, err := s.deleteCopies(ctx, q, s.regionsShareJobs())
 	if err == nil && len(got.Deleted)+len(got.Kept) == 0 && s.cfg.Regions != nil {
 		got, err = s.deleteCopies(ctx, q, true)
 	}
 	if err != nil {
-		return err
+		return "", err
 	}
-	return s.checkDeleted(ctx, id, got)
-}
-
-// checkDeleted returns a fault unless a deletion has found a job, and has left no copy of it.
-func (s *Service) checkDeleted(ctx context.Context, id job.ID, got deletionResult) error {
 	if why, kept := got.Kept[id]; kept {
-		return fault.New(fault.Conflict, "%s", why)
-	}
-	var places []string
-	for _, n := range got.Skipped {
-		places = append(places, n.NodeID+" ("+n.Error+")")
+		return "", fault.New(fault.Conflict, "%s", why)
 	}
 	if _, ok := s.orphan(ctx, id); ok {
-		places = append(places, "Valkey (no node has adopted its copy)")
+		got.Skipped = s.withAbsentHolders(got.Skipped)
+		if len(got.Skipped) == 0 {
+			return "", fault.New(fault.Unavailable,
+				"job %s may remain at Valkey (no node has adopted its copy); repeat the request", id)
+		}
+	}
+	o := operations.Outcome{MayStillRun: len(got.Skipped) > 0}
+	if ops := s.cfg.Operations; ops != nil {
+		r := operations.Request{Action: operations.Delete, User: user, Job: id}
+		o = ops.Store(ctx, r, ops.Now(), namesOf(got.Skipped))
 	}
 	switch {
-	case len(places) > 0:
-		return fault.New(fault.Unavailable, "job %s may remain at %s; repeat the request", id, strings.Join(places, ", "))
-	case !got.Deleted[id]:
-		return cmp.Or(s.checkAbsent(ctx, id), notFound())
+	case got.Deleted[id] && !o.MayStillRun:
+		return o.ID, nil
+	case len(got.Skipped) > 0: // an absent node may also have the job unfinished, and would then keep it
+		return "", withOperation(mayRemain(id, got.Skipped), o.ID)
 	}
-	return nil
+	return "", cmp.Or(s.checkAbsent(ctx, id), notFound())
+}
+
+func mayRemain(id job.ID, skipped []SkippedNode) error {
+	var places []string
+	for _, n := range skipped {
+		places = append(places, n.NodeID+" ("+n.Error+")")
+	}
+	return fault.New(fault.Unavailable, "job %s may remain at %s; repeat the request", id, strings.Join(places, ", "))
 }
 
 // Delete deletes one page of the finished jobs that match a DeleteFilter.
 func (s *Service) Delete(ctx context.Context, from Origin, f Filter) (ChangePage, error) {
-	return s.apply(ctx, change{
+	return s.applyOrStore(ctx, change{
 		from: from, filter: f, empty: ChangePage{Deleted: []string{}},
 		serve: s.deletePage, method: http.MethodDelete, path: "/jobs",
-	})
+	}, operations.Delete)
 }
 
 func (s *Service) deletePage(ctx context.Context, _ Origin, f Filter) (ChangePage, error) {

@@ -125,7 +125,10 @@ func (s *Service) deleteLocal(ctx context.Context, q Deletion) (deletionResult, 
 			keys[id] = snap.Job.Request.Key()
 		}
 	}
-	err := s.freeKeptKeys(ctx, q, got.Deleted)
+	freed, err := freeKeptKeys(ctx, s.cfg.KeptKeys, q, func(job.ID) bool { return true })
+	for _, id := range freed { // such a job counts as deleted
+		got.Deleted[id] = true
+	}
 	if err != nil || len(keys) == 0 {
 		return got, err
 	}

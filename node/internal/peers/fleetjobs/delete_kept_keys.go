@@ -21,28 +21,24 @@ func (f Filter) selectsKeptKeys() bool {
 	return f.conditions == conditions{} && f.query.Status == "" && f.query.Target == "" && f.query.Webhook == ""
 }
 
-// freeKeptKeys frees the keys on this node that a deletion covers. A job whose key it frees by ID counts as deleted.
-func (s *Service) freeKeptKeys(ctx context.Context, q Deletion, deleted map[job.ID]bool) error {
-	if s.cfg.KeptKeys == nil {
-		return nil
+// freeKeptKeys frees the keys in a store, which may be nil, that a deletion covers and whose jobs pass a test. It returns
+// the jobs whose keys it has freed by ID.
+func freeKeptKeys(ctx context.Context, keys KeptKeys, q Deletion, covers func(job.ID) bool) ([]job.ID, error) {
+	if keys == nil {
+		return nil, nil
 	}
 	tenant := job.Key{UserID: q.User}.Tenant()
-	isOfUser := func(k store.KeptKey) bool { return q.User == "" || k.Tenant == tenant }
-	freed, err := s.cfg.KeptKeys.FreeKeys(ctx, q.IDs, isOfUser)
-	for _, id := range freed {
-		deleted[id] = true
-	}
+	selects := func(k store.KeptKey) bool { return (q.User == "" || k.Tenant == tenant) && covers(k.ID) }
+	freed, err := keys.FreeKeys(ctx, q.IDs, selects)
 	others := 0
 	if err == nil && q.AllKeptKeys {
-		others, err = retention.FreeKeys(ctx, s.cfg.KeptKeys, func(k store.KeptKey) (free, more bool) {
-			return isOfUser(k), true
-		})
+		others, err = retention.FreeKeys(ctx, keys, func(k store.KeptKey) (free, more bool) { return selects(k), true })
 	}
 	if err == nil && len(freed)+others > 0 {
-		err = s.cfg.KeptKeys.Sync(ctx)
+		err = keys.Sync(ctx)
 	}
 	if err != nil {
-		return fault.Wrap(fault.Unavailable, err, "the store cannot free idempotency keys now")
+		return freed, fault.Wrap(fault.Unavailable, err, "the store cannot free idempotency keys now")
 	}
-	return nil
+	return freed, nil
 }

@@ -4,6 +4,7 @@
 //
 //   - An absent node is never an empty one. A page names each node and region that it lacks. A request about one job
 //     fails with NotFound only if every node that may have the job has denied it. No other package decides that.
+//   - A cancellation or a deletion that misses a node is stored for it (stored.go, and package operations).
 //   - A job reaches its new node before it leaves the old one. One search can therefore miss a job that moves, but two
 //     in a row cannot.
 //   - A peer's request does not spread further than its sender expects: a member serves it from its own store, and a

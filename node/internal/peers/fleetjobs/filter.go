@@ -42,6 +42,7 @@ type Filter struct {
 	// onlyHeld leaves out the jobs that have moved to other regions, because the sender asks those too.
 	onlyHeld    bool
 	fleetCursor fleetCursor // zero unless the request continues a change with the scope Fleet
+	misses      misses      // of the earlier pages of a cancellation or a deletion
 	params      url.Values  // for the lists of the other nodes
 	sent        url.Values  // the client's parameters of a change, for the other regions
 }
@@ -65,7 +66,12 @@ func ParseFilter(params url.Values, limit int, scope fanout.Scope) (Filter, erro
 	f := Filter{Scope: scope, params: url.Values{}}
 	maps.Copy(f.params, params)
 	f.params.Del("scope")
-	if cursor, ok := parseFleetCursor(params.Get("cursor")); ok && scope == fanout.Fleet {
+	if params.Has("cursor") {
+		var position string
+		position, f.misses = cutMisses(params.Get("cursor"))
+		f.params.Set("cursor", position)
+	}
+	if cursor, ok := parseFleetCursor(f.params.Get("cursor")); ok && scope == fanout.Fleet {
 		f.fleetCursor = cursor
 		f.params.Del("cursor")
 	}
@@ -76,6 +82,14 @@ func ParseFilter(params url.Values, limit int, scope fanout.Scope) (Filter, erro
 	f.params.Set("limit", strconv.Itoa(f.query.Limit))
 	f.conditions, err = conditionsOf(params)
 	return f, err
+}
+
+// DefaultScope returns the scope of a client's filter that names none. One user's jobs may be in any region.
+func DefaultScope(params url.Values) fanout.Scope {
+	if params.Has("user_id") {
+		return fanout.Fleet
+	}
+	return fanout.Region
 }
 
 // Params returns the parameters with which GET /jobs lists the same page. They lack the scope.
@@ -141,7 +155,6 @@ func storeQueryOf(params url.Values, limit int) (q store.Query, err error) {
 		UserID:  params.Get("user_id"),
 		Status:  job.Status(params.Get("status")),
 		Webhook: job.WebhookState(params.Get("webhook")),
-		Limit:   limit,
 	}
 	statuses := []job.Status{job.Queued, job.Completed, job.Failed}
 	if q.Status != "" && !slices.Contains(statuses, q.Status) {
@@ -156,14 +169,25 @@ func storeQueryOf(params url.Values, limit int) (q store.Query, err error) {
 			return q, err
 		}
 	}
-	if s := params.Get("limit"); s != "" {
-		q.Limit, err = strconv.Atoi(s)
-		if err != nil || q.Limit < 1 || q.Limit > MaxLimit {
-			return q, fault.New(fault.Invalid, "limit must be an integer between 1 and %d, got %q", MaxLimit, s)
-		}
+	q.Limit, err = ParseLimit(params, limit)
+	if err != nil {
+		return q, err
 	}
 	q.Before, err = parseCursor(params.Get("cursor"))
 	return q, err
+}
+
+// ParseLimit returns the size of a page, or fallback if params has none.
+func ParseLimit(params url.Values, fallback int) (int, error) {
+	text := params.Get("limit")
+	if text == "" {
+		return fallback, nil
+	}
+	limit, err := strconv.Atoi(text)
+	if err != nil || limit < 1 || limit > MaxLimit {
+		return 0, fault.New(fault.Invalid, "limit must be an integer between 1 and %d, got %q", MaxLimit, text)
+	}
+	return limit, nil
 }
 
 func conditionsOf(params url.Values) (conditions, error) {

@@ -124,7 +124,11 @@ func (s *Service) orphan(ctx context.Context, id job.ID) (job.Snapshot, bool) {
 	if s.cfg.Orphan == nil || cluster.Forwarded(ctx) {
 		return job.Snapshot{}, false
 	}
-	return s.cfg.Orphan(ctx, id)
+	copied, found := s.cfg.Orphan(ctx, id)
+	if found && s.cfg.Operations != nil {
+		return s.cfg.Operations.Show(copied)
+	}
+	return copied, found
 }
 
 // checkAbsent returns a fault if a job may exist although no node has it.

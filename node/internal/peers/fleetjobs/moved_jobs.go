@@ -41,7 +41,7 @@ func (s *Service) withMovedJobs(ctx context.Context, f Filter, own Selection) Se
 	}
 	before := f.query.Before
 	if before.IsZero() || before.Time().After(acceptedBefore) {
-		before = FirstIDAt(acceptedBefore)
+		before = job.FirstIDAt(acceptedBefore)
 	}
 	params := f.at(before, MaxLimit).params
 	params.Set("scope", string(fanout.Region))

@@ -38,6 +38,8 @@ type SkippedNode struct {
 	NodeID string `json:"node_id"`
 	Error  string `json:"error"`
 	Away   bool   `json:"away,omitzero"`
+	// Stopped means that it is known not to run, and applies the stored change when it starts.
+	Stopped bool `json:"stopped,omitzero"`
 }
 
 // skippedOf describes missing nodes and regions. A region that does not respond counts as away, because it may be lost.

@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
@@ -84,6 +85,8 @@ type Deps struct {
 	// Delete deletes finished jobs of this node, given with their idempotency keys. It skips a job that has work left.
 	// If Delete is nil, deletions are rejected.
 	Delete func(ctx context.Context, jobs map[job.ID]job.Key) error
+	// DeleteAnswers deletes the responses that pages could resume from deleted jobs. It may be nil.
+	DeleteAnswers func(deleted map[job.ID]bool)
 	// KeptKeys is nil if the store keeps no idempotency key without its job.
 	KeptKeys KeptKeys
 	// ResultBodies has the large results of Jobs. It may be nil.
@@ -95,6 +98,10 @@ type Deps struct {
 	// Live returns the state in memory of an unfinished job. If it is nil, jobs are shown without their progress.
 	Live func(j *job.Job) progress.Live
 
+	// Operations stores the changes that miss a node. It may be nil. AllHaveOperations, which it requires, reports
+	// whether every node that responds can do that.
+	Operations        *operations.Service
+	AllHaveOperations func() bool
 	// Peers reaches the other members and regions for a request with a scope. If nil, a scope covers only this node.
 	Peers *fanout.Peers
 	// MovesJobs reports whether a job may have just gone to another member. It may be nil.
@@ -128,8 +135,6 @@ type Config struct {
 	Intake Intake
 	// Hub closes its channel when the node ends its clients' waits, before it stops.
 	Hub interface{ Closed() <-chan struct{} }
-	// DeleteAnswers deletes the responses that pages could resume from deleted jobs. It may be nil.
-	DeleteAnswers func(deleted map[job.ID]bool)
 	// Memory and Decoding limit the results that the node holds and decodes for its clients.
 	Memory   bodymem.Budget
 	Decoding *contentcoding.Limiter

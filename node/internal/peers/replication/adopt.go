@@ -149,7 +149,7 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[s
 	}
 	if len(finished) > 0 {
 		if err = r.node.Room(finishedBytes); err == nil {
-			_, err = r.cfg.Local.Import(ctx, finished)
+			err = r.importFinished(ctx, finished)
 		}
 	}
 	var others []job.ID
@@ -161,6 +161,16 @@ func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[s
 	}
 	r.node.Interrupted.Report(ctx, interrupted...)
 	return errors.Join(r.discard(ctx, gone), r.update(ctx, append(stored, others...)))
+}
+
+func (r *Replicator) importFinished(ctx context.Context, finished []store.Handed) error {
+	_, err := r.cfg.Local.Import(ctx, finished)
+	if r.node.Imported != nil {
+		for _, h := range finished {
+			r.node.Imported(h.Job)
+		}
+	}
+	return err
 }
 
 // adoptWork stores and queues jobs with work left. It returns the jobs that the store has not adopted, and adds those to gone that

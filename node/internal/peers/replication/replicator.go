@@ -89,6 +89,8 @@ type Node struct {
 	Announce func(ctx context.Context, jobs []store.Handed)
 	// Interrupted gets the adopted jobs whose attempt was in flight.
 	Interrupted recovery.Reporter
+	// Imported is called for each finished job that was stored from its copy. It may be nil.
+	Imported func(*job.Job)
 	// Deleted reports whether a client has deleted a job while another node held its copy. It may be nil.
 	Deleted func(id job.ID) bool
 }

@@ -155,6 +155,9 @@ func Open(ctx context.Context, c Config) (*Table, error) {
 	return t, nil
 }
 
+// Self returns the name of this node.
+func (t *Table) Self() NodeName { return t.cfg.Self }
+
 // Put writes new versions, which win over those that the node has. Each gets the latest of its own Time, Now, and a time
 // just after the version that it replaces. They are in effect at once, and Run stores and sends them.
 func (t *Table) Put(records ...Record) {

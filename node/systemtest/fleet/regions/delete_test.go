@@ -88,3 +88,60 @@ func TestDeletedJobDoesNotReturnWithADrainedRegion(t *testing.T) {
 		w.finish(kept)
 	})
 }
+
+func TestDeletionByUserHoldsWhenADrainedRegionReturns(t *testing.T) {
+	eachSize(t, func(t *testing.T, w *world) {
+		deleted, other := w.submit(w.ams[0], "ada"), w.submit(w.ams[0], "bob")
+		w.finish(deleted, other)
+		w.retire()
+		time.Sleep(10 * time.Second)
+		q := client.Query{UserID: "ada", Totals: new(client.Totals)}
+		for _, err := range w.ord[0].Client().DeleteMatching(t.Context(), q) {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if q.Totals.OperationID == "" {
+			t.Error("the deletion is not stored")
+		}
+		for _, n := range w.ams {
+			n.Start()
+		}
+		w.wantDeleted(deleted)
+		w.finish(other)
+	})
+}
+
+func TestCancellationOfARegionSparesTheJobsOfAnother(t *testing.T) {
+	run(t, 2, func(t *testing.T, w *world) {
+		elsewhere := w.submit(w.iad[0], "ada", delayed)
+		w.ams[1].Kill(nodetest.ProcessDeath)
+		w.askAMS("POST", "/jobs/cancel?user_id=ada&scope=region", 200)
+		stored := 0
+		for op := range w.iad[0].Client().Operations(t.Context()) {
+			if op.Scope == client.ScopeRegion && op.Region == "ams" {
+				stored++
+			}
+		}
+		if stored != 1 {
+			t.Errorf("iad has %d operations of ams", stored)
+		}
+		w.finish(elsewhere)
+	})
+}
+
+func TestFilterWithAUserCoversTheFleetByDefault(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		id := w.submit(w.iad[0], "ada", delayed)
+		listed := 0
+		for j := range w.ams[0].Client().List(t.Context(), client.Query{UserID: "ada"}) {
+			if j.JobID == id {
+				listed++
+			}
+		}
+		w.askAMS("POST", "/jobs/cancel?user_id=ada", 200)
+		if w.finishAs(job.Failed, id); listed != 1 {
+			t.Errorf("the list has the job %d times", listed)
+		}
+	})
+}

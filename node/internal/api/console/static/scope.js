@@ -6,7 +6,7 @@ import { reload } from "./router.js";
 
 const scopeKey = "aquifer.scope";
 
-export const scope = () => sessionStorage.getItem(scopeKey) ?? "region";
+export const scope = (unchosen = "region") => sessionStorage.getItem(scopeKey) ?? unchosen;
 export const setScope = (value) => sessionStorage.setItem(scopeKey, value);
 
 /** Returns the switch, if the response of a request with the scope shows that there are other regions. */

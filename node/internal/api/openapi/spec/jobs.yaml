@@ -62,7 +62,7 @@ paths:
       tags: [jobs]
       summary: Delete the finished jobs that match a filter
       description: >-
-        It also deletes their copies outside the scope. The nodes in `skipped_nodes` may still have matching jobs, or copies of deleted ones.
+        It also deletes their copies outside the scope. Its last page stores it for the nodes in `skipped_nodes`.
         Without `user_id`, the request needs an admin token or a user token.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
@@ -245,7 +245,7 @@ components:
       name: scope
       in: query
       description: >-
-        Whose jobs to select. `cluster` means `region`. The default is `region`.
+        Whose jobs to select. `cluster` means `region`. The default is `fleet` for one user's jobs, and else `region`.
         With `fleet`, a change has its own cursors, and `limit` applies to each region.
       schema: {type: string, enum: [node, region, fleet, cluster]}
     ReportScope:
@@ -283,6 +283,8 @@ components:
       properties:
         cancelled: {type: array, items: {$ref: "#/components/schemas/JobID"}}
         webhooks_queued: {type: integer, description: The number of webhooks that report these cancellations.}
+        operation_id: {$ref: "#/components/schemas/StoredAs"}
+        may_still_run: {$ref: "#/components/schemas/MayStillRun"}
         next_cursor: {type: string, description: Absent on the last page.}
         skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
         left_out: {$ref: "#/components/schemas/LeftOut"}
@@ -292,12 +294,15 @@ components:
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
         deleted: {type: boolean, description: Always true.}
+        operation_id: {$ref: "#/components/schemas/StoredAs"}
     DeletePage:
       type: object
       required: [deleted]
       properties:
         deleted: {type: array, items: {$ref: "#/components/schemas/JobID"}}
         kept: {type: integer, description: "The number of matching jobs that are unfinished, have a pending webhook or belong to a batch."}
+        operation_id: {$ref: "#/components/schemas/StoredAs"}
+        may_still_run: {$ref: "#/components/schemas/MayStillRun"}
         next_cursor: {type: string, description: Absent on the last page.}
         skipped_nodes: {$ref: "#/components/schemas/SkippedNodes"}
         left_out: {$ref: "#/components/schemas/LeftOut"}
@@ -321,6 +326,7 @@ components:
           node_id: {type: string, description: "A node's ID, or the word `region` and its name."}
           error: {type: string}
           away: {type: boolean, description: "The node has left its cluster, and may have jobs on its disk."}
+          stopped: {type: boolean, description: "It is known to be stopped, and applies the stored operation when it starts."}
     Job:
       type: object
       description: A job. Lists omit `headers`, `webhook_headers`, `waiting`, `attempts` and `result`. Secrets in `url`, `final_url`, `webhook_url` and the headers are redacted.

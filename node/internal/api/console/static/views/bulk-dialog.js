@@ -77,20 +77,32 @@ const describe = ({ ids, lines, oldest }, noun, where) => [
   lines > 0 && ` That includes lines of batches (${count(lines)}).`,
 ];
 
-/** Changes at most total jobs, and returns the message for a complete success. */
-async function changeJobs(dialog, { noun, verb, path, list }, { filter, body, total, where }) {
+/** Says what becomes of the jobs of the nodes that a change has skipped. last is its last page. */
+function describeSkipped(skipped, { operation_id: stored, may_still_run: mayRun }) {
+  if (!stored) return `Not reached: ${skipped} Repeat this when it is back.`;
+  const until = mayRun ? " Until then, they may still run." : "";
+  return `Not reached: ${skipped} The change is stored, and applies when those jobs are back.${until}`;
+}
+
+/**
+ * Changes at most total jobs, and returns the message for a complete success. An action that the node stores for absent
+ * nodes goes on to its last page, which does that.
+ */
+async function changeJobs(dialog, { noun, verb, path, list, stored }, { filter, body, total, where }) {
   const status = dialog.querySelector("[role=status]");
   let done = 0;
   let kept = 0;
   let skipped;
+  let last;
   const result = () => `${plural(done, noun)} ${verb}`;
   try {
     skipped = await eachPage(dialog, async (cursor) => {
       render(status, meter(done, total), `${count(done)} of ${count(total)} ${verb}. Close to stop.`);
-      const page = await postPage(path, { ...filter, cursor, limit: Math.min(pageSize, total - done) }, body);
-      done += page[list].length;
-      kept += page.kept ?? 0;
-      return done < total ? page : { ...page, next_cursor: undefined };
+      const limit = done < total ? Math.min(pageSize, total - done) : pageSize;
+      last = await postPage(path, { ...filter, cursor, limit }, body);
+      done += last[list].length;
+      kept += last.kept ?? 0;
+      return done < total || (stored && last.may_still_run) ? last : { ...last, next_cursor: undefined };
     });
   } catch (error) {
     const unknown = error.status === 0;
@@ -98,10 +110,13 @@ async function changeJobs(dialog, { noun, verb, path, list }, { filter, body, to
     error.message = unknown ? `The outcome is unknown: ${error.message}. It is safe to repeat.` : `Stopped with ${result()}: ${error.message}`;
     throw error;
   }
-  render(status, `${result()} ${where}.`);
+  render(status, `${result()} ${skipped ? "on the nodes that have responded" : where}.`);
+  if (last.operation_id && !last.may_still_run) {
+    return `${result()}. The change is stored for the absent nodes.`;
+  }
   const left = [
     kept > 0 && `${plural(kept, noun)} left out: without stored credentials, or redriven meanwhile.`,
-    skipped && `Not reached: ${skipped} Repeat this when it is back.`,
+    skipped && describeSkipped(skipped, last),
   ].filter(Boolean);
   if (left.length > 0) throw new Error(left.join(" "));
   return `${result()} ${where}.`;
@@ -118,6 +133,7 @@ export async function openBulkDialog(action, filter, where) {
   const selects = Object.keys(filterOf(filter)).some((name) => name !== "status");
   const state = filter.status === "queued" ? "unfinished" : filter.status;
   const everything = !selects && h("p", {}, h("strong", {}, `No filter is set: this is every ${state} job ${where}.`));
+  const hasWork = ({ ids, skipped }) => ids.size > 0 || Boolean(action.stored && skipped);
   let counted;
   // The operator may confirm long after the count, when a node is back or more webhooks have failed.
   const apply = async (values) => {
@@ -131,7 +147,7 @@ export async function openBulkDialog(action, filter, where) {
     if ([...counted.ids].some((id) => !confirmed.ids.has(id))) {
       throw new Error(`More ${noun}s match now, so none was ${verb}. Check the new count, and confirm again.`);
     }
-    if (counted.ids.size === 0) {
+    if (!hasWork(counted)) {
       throw new Error(counted.skipped ? `Not reached: ${counted.skipped}` : `No ${noun} is left to be ${verb}.`);
     }
     const change = { filter: { ...bounded, ...parameters }, body: body?.(values), total: counted.ids.size, where };
@@ -151,7 +167,7 @@ export async function openBulkDialog(action, filter, where) {
     counted = await countJobs(dialog, filter, status);
     render(status, describe(counted, noun, where));
     render(dialog.querySelector(".error"), counted.skipped && `Not counted: ${counted.skipped}`);
-    submit.disabled = counted.ids.size === 0;
+    submit.disabled = !hasWork(counted);
   } catch (error) {
     render(status, `The count failed: ${error.message}`);
   }

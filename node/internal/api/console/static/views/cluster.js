@@ -5,21 +5,23 @@ import { badge, card, empty, heading, link, meter, muted, note, notice, table, t
 import { count, time } from "../format.js";
 import { maskURLs } from "../secrets.js";
 import { faultNotices, healthOf, refreshFaults } from "./faults.js";
+import { loadOperations, operationsCard } from "./operations.js";
 
 const defaultCapacity = 100;
 
 export const title = "Cluster";
 
-export function load() {
+export async function load() {
   refreshFaults("region");
-  return get("health");
+  const [{ cluster }, stored] = await Promise.all([get("health"), loadOperations()]);
+  return { cluster, stored };
 }
 
-export function view({ cluster }) {
+export function view({ cluster, stored }) {
   const top = heading(title, "The nodes of this region. Each node owns the jobs of some users.");
   if (!cluster) {
     return [top, empty("This node runs alone", "A cluster spreads users over several nodes. See docs/operate/cluster.md for the settings, which begin with:",
-      "AQUIFER_CLUSTER_ENABLED=true")];
+      "AQUIFER_CLUSTER_ENABLED=true"), operationsCard(stored)];
   }
   const checked = healthOf("region").regions?.flatMap(({ nodes }) => nodes) ?? [];
   const members = cluster.nodes.map((m) => {
@@ -40,6 +42,7 @@ export function view({ cluster }) {
         ? ["Active users", count(cluster.active_users), "on this node"]
         : ["Active users", "–", "not counted with static membership"]),
     card({}, table(columns(cluster), members, (member) => member.id)),
+    operationsCard(stored),
   ];
 }
 

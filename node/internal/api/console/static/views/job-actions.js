@@ -11,7 +11,7 @@ const cancel = {
   title: "Cancel the unfinished jobs that match?",
   text: "The node makes no more attempts, and cuts off requests in flight. Each cancelled job sends its webhook.",
   submit: "Cancel jobs", danger: true, verb: "cancelled", noun: "job",
-  path: "jobs/cancel", list: "cancelled", parameters: { all: true },
+  path: "jobs/cancel", list: "cancelled", parameters: { all: true }, stored: true,
   narrow: { status: "queued" },
   affects: (job) => !isFinished(job),
 };
@@ -42,7 +42,7 @@ function actionsFor(parameters) {
 }
 
 /** Returns a button for each action that affects a listed job. Other pages count if the filter asks for a status. */
-export function bulkButtons({ jobs, cursor, scope, error }, parameters, where) {
+export function bulkButtons({ jobs, cursor, scope, skipped, error }, parameters, where) {
   const open = ({ submit }) => {
     // The form has the filter that the operator sees, even if it has not been submitted yet.
     const shown = Object.fromEntries(new FormData(document.querySelector(".filters")));
@@ -52,8 +52,11 @@ export function bulkButtons({ jobs, cursor, scope, error }, parameters, where) {
     if (action) openBulkDialog(action, { ...filterOf(shown), ...action.narrow, scope }, where);
   };
   const partlyCancelled = jobs.some((job) => job.reason === "cancelled");
-  const mayBeElsewhere = (action) =>
-    (cursor || parameters.cursor) && (parameters.status || jobs.length === 0 || (action === cancel && partlyCancelled));
+  const mayBeElsewhere = (action) => {
+    if (action.stored && skipped?.length > 0) return true;
+    const mayFollow = parameters.status || jobs.length === 0 || (action === cancel && partlyCancelled);
+    return (cursor || parameters.cursor) && mayFollow;
+  };
   return actionsFor(parameters)
     .filter((a) => !error && (mayBeElsewhere(a) || jobs.some(a.affects)))
     .map((a) => h("button", { class: a.danger && "danger", "data-key": a.submit, onclick: () => open(a) }, a.submit));

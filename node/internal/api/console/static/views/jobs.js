@@ -28,7 +28,7 @@ export async function load({ parameters }) {
   const start = Date.now();
   const [found, health] = await Promise.all([search(parameters), get("health").catch(() => ({}))]); // a draining node responds with 503
   const took = Date.now() - start;
-  const clustered = Boolean(health.cluster) || scope() === "fleet";
+  const clustered = Boolean(health.cluster) || found.scope === "fleet";
   const restUntil = Date.now() + Math.max(minRestMS, found.searched ? restFactor * took : 0);
   return { ...found, clustered, restUntil };
 }
@@ -38,9 +38,8 @@ export const isLive = ({ error, restUntil }) => !error && Date.now() >= restUnti
 /** Rows must not move away under the mouse or a selection. */
 const isBeingRead = () => (matchMedia("(hover: hover)").matches && document.querySelector("tbody:hover") !== null) || !getSelection().isCollapsed;
 
-async function search(parameters) {
+async function search(parameters, reach = scope()) {
   const filter = filterOf(parameters);
-  const reach = scope();
   const minMS = 1000 * Number(parameters.min_seconds) || 0;
   const jobs = [];
   const skipped = new Set();
@@ -51,6 +50,8 @@ async function search(parameters) {
       const limit = minMS ? largestPage : pageSize - jobs.length;
       const page = await get("jobs", { scope: reach, ...filter, cursor, limit });
       leftOut = page.left_out;
+      // One user's jobs come from all regions, unless the operator has chosen one.
+      if (leftOut && filter.user_id && reach !== scope("fleet")) return search(parameters, "fleet");
       jobs.push(...page.jobs.filter((job) => (job.progress?.elapsed_ms ?? 0) >= minMS));
       for (const node of page.skipped_nodes ?? []) skipped.add(node.node_id);
       cursor = page.next_cursor;

@@ -44,7 +44,8 @@ export function webhookListActions(state, receiver) {
     },
     state === "pending" && {
       title: "Drop the pending webhooks that match?", text: dropText, submit: "Drop webhooks", danger: true,
-      verb: "dropped", noun: "webhook", path: "jobs/cancel", list: "cancelled", parameters: { all: true }, affects,
+      verb: "dropped", noun: "webhook", path: "jobs/cancel", list: "cancelled", parameters: { all: true },
+      stored: true, affects,
     },
   ];
 }

@@ -1,0 +1,110 @@
+package operations
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
+	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
+)
+
+// sweepWait is how long reads wait for a sweep. They then show the jobs that it has yet to cancel as queued.
+const sweepWait = 2 * time.Second
+
+// Cancels reports whether a job that is about to start must be cancelled instead.
+func (s *Service) Cancels(ctx context.Context, now job.Snapshot) bool {
+	if now.Job.Request.Web {
+		return false // it has come to this node, and its client is waiting
+	}
+	s.cfg.Table.Await(ctx)
+	return s.effectOn(now).cancelledAt != 0
+}
+
+// DropsWebhook reports whether a webhook that is about to be sent must be dropped instead.
+func (s *Service) DropsWebhook(ctx context.Context, id job.ID) bool {
+	s.cfg.Table.Await(ctx)
+	if s.index.empty() {
+		return false
+	}
+	now, err := s.cfg.Jobs.Get(ctx, id)
+	return err == nil && s.effectOn(now).droppedAt != 0 // the delivery reads the job too, and handles an error
+}
+
+// Redelivering exempts a job's webhook from the operations so far. Call it before the webhook is pending again.
+func (s *Service) Redelivering(ctx context.Context, id job.ID) {
+	if s.index.empty() {
+		return
+	}
+	now, err := s.cfg.Jobs.Get(ctx, id)
+	if err != nil {
+		return // the redelivery fails too
+	}
+	exemption := fleetstate.Record{Kind: redeliveryKind, Key: id.String(), Scope: fanout.Fleet}
+	for _, op := range s.index.covering(now.Job) {
+		if op.Request.Action == DropWebhooks {
+			exemption.Time, exemption.Expires = op.order, max(exemption.Expires, op.Expires)
+		}
+	}
+	if exemption.Expires != 0 {
+		s.cfg.Table.Put(exemption)
+	}
+}
+
+// Arrived is called for a job that has come from another node or from a copy. It does not block.
+func (s *Service) Arrived(j *job.Job) {
+	if len(s.index.covering(j)) == 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.arrived[j.ID] = true
+	s.wake()
+}
+
+// Await returns once the store matches the operations of all nodes that respond, but waits only briefly for a sweep.
+func (s *Service) Await(ctx context.Context) {
+	s.cfg.Table.Await(ctx)
+	if s.index.empty() {
+		return
+	}
+	s.mu.Lock()
+	swept, deadline := s.swept, s.sweepDeadline
+	s.mu.Unlock()
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	chans.Await(ctx, swept)
+}
+
+// Show returns a job that no node has as it will be once one has applied the operations, or false if they delete it.
+func (s *Service) Show(copied job.Snapshot) (job.Snapshot, bool) {
+	e := s.effectOn(copied)
+	return e.applyTo(copied), !e.deleted
+}
+
+// Deletes reports whether the operations delete a job.
+func (s *Service) Deletes(now job.Snapshot) bool { return s.effectOn(now).deleted }
+
+// Shown returns the node's jobs for clients: those that no operation has deleted.
+func (s *Service) Shown() Jobs { return shownJobs{s} }
+
+type shownJobs struct{ service *Service }
+
+func (j shownJobs) Get(ctx context.Context, id job.ID) (job.Snapshot, error) {
+	j.service.Await(ctx)
+	now, err := j.service.cfg.Jobs.Get(ctx, id)
+	if err == nil && j.service.Deletes(now) {
+		return job.Snapshot{}, store.ErrNotFound
+	}
+	return now, err
+}
+
+func (j shownJobs) List(ctx context.Context, q store.Query) (store.Page, error) {
+	j.service.Await(ctx)
+	page, err := j.service.cfg.Jobs.List(ctx, q)
+	page.Jobs = slices.DeleteFunc(page.Jobs, j.service.Deletes)
+	return page, err
+}
