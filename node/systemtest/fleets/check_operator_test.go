@@ -43,15 +43,16 @@ func (c *checker) checkFilter(command event) {
 	for _, r := range c.runsOf(command.key.region(), filteredJobs) {
 		ack, ok := c.acceptance(r)
 		if ok && ack.end < command.at && r.at > command.end+inTransit && c.acceptedIn(r.id, regionOf(command.node)) {
-			c.add(aboutCommands, "ran-after-filter", c.wasHeldInNetwork(r) || c.missedByTakeover(ack, command), command, ack, r)
+			c.add(aboutCommands, "ran-after-filter", c.wasHeldInNetwork(r) || c.missedByTakeover(ack, command, r), command, ack, r)
 		}
 	}
 }
 
-// missedByTakeover reports whether a node accepted a job while it was cut off from its peers and Valkey, and was taken over before a command.
-func (c *checker) missedByTakeover(ack, command event) bool {
+// missedByTakeover reports whether a node accepted a job while it was cut off from its peers and Valkey, was taken
+// over before a command, and has run the job before its return. No other node can know of such a job.
+func (c *checker) missedByTakeover(ack, command, r event) bool {
 	return c.replicated && slices.ContainsFunc(c.faultsAt(ack.node, ack.at, ack.end), func(f *fault) bool {
-		return f.kind == isolate && command.at > f.at+takeoverTime
+		return f.kind == isolate && command.at > f.at+takeoverTime && r.at < f.end
 	})
 }
 

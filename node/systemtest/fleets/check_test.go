@@ -69,6 +69,9 @@ func check(p plan, history []event, healed float64) report {
 			c.checkInbox(events)
 		case pause, cancelFilter:
 			c.checkCommands(events)
+		case deletedJobs:
+			c.checkRepeats(events)
+			c.checkDeletion(events)
 		case pageGet, pagePost:
 			c.checkPage(events)
 		case proxyGet, proxyPost:

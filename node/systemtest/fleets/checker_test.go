@@ -127,3 +127,21 @@ func TestCheckerHoldsOnlySuccessfulCommandsToTheirWord(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckerFindsADeletedJobThatIsShownOrRuns(t *testing.T) {
+	at := func(second float64, kind eventKind, status int) event {
+		return event{kind: kind, key: "ord.deleted.1", node: "ord-1", at: second, end: second + 0.1, status: status, id: "j"}
+	}
+	for want, histories := range map[int][][]event{
+		1: {{at(2, deleteFilter, 200), at(9, auditJob, 200)}, {at(2, deleteUser, 200), at(9, run, 0)}},
+		0: {{at(2, deleteFilter, 502), at(9, auditJob, 200)}, {at(2, deletedLookup, 200), at(3, deleteJob, 200)}},
+	} {
+		for _, history := range histories {
+			history = append([]event{at(1, submit, 201)}, history...)
+			broken := check(must(newPlan(spec{Fleet: "gossip 3 auto", Faults: "none"})), history, 25).broken()
+			if len(broken) != want {
+				t.Errorf("%v: got %v, want %d findings", history, broken, want)
+			}
+		}
+	}
+}

@@ -41,6 +41,11 @@ const (
 	pause        eventKind = "pause"
 	resume       eventKind = "resume"
 	cancelFilter eventKind = "filter"
+	deleteJob    eventKind = "delete-job"
+	deleteFilter eventKind = "delete-filter"
+	deleteUser   eventKind = "delete-user"
+	// deletedLookup is the read of a job before or after its deletion.
+	deletedLookup eventKind = "deleted-lookup"
 
 	// What an operator sees.
 	startFailed  eventKind = "start-failed"

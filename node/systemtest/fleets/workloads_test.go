@@ -58,6 +58,7 @@ func (w *world) startClients(region string) {
 	every(0.89, 1, string(pagePost), func(t task) { t.browse(pagePost, "POST") })
 	every(2.9, 1, pausedJobs, task.submitPaused)
 	every(3.7, 1, filteredJobs, task.submitFiltered)
+	every(2.1, 1, deletedJobs, task.submitAndDelete)
 	every(4.3, 1, inboxes, task.useInbox)
 	every(13.3, 1, string(cancelFilter), task.cancelByFilter)
 	w.clients.Go(w.newTask(newKey(region, string(pause), 0)).pauseAndResume)
