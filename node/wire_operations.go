@@ -27,7 +27,8 @@ func (w *peerWiring) addOperations(context.Context) error {
 	w.operations = operations.New(operations.Config{
 		Self: w.state.Self(), Table: w.state, Peers: &w.fanout, Absentees: missedNodes{w},
 		Jobs: w.jobs.records, Logger: w.deps.Logger,
-		Retention: longestWait + max(w.cfg.CompletedTTL(), w.cfg.FailedTTL(), history.Completed, history.Failed),
+		HasTombstone: func(id job.ID) bool { return w.tombstones != nil && w.tombstones.Deleted(id) },
+		Retention:    longestWait + max(w.cfg.CompletedTTL(), w.cfg.FailedTTL(), history.Completed, history.Failed),
 		ParseFilter: func(params url.Values) (operations.Filter, error) {
 			return fleetjobs.ParseFilter(params, fleetjobs.MaxLimit, fanout.Node)
 		},

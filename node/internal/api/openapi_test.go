@@ -110,7 +110,7 @@ func TestOpenAPIListsSubmissionFieldsAndWebhookStates(t *testing.T) {
 
 var jsonTypes = map[reflect.Kind]string{
 	reflect.Bool: "boolean", reflect.Int: "integer", reflect.Int64: "integer", reflect.Float64: "number", reflect.String: "string",
-	reflect.Slice: "array", reflect.Map: "object", reflect.Struct: "object",
+	reflect.Uint8: "integer", reflect.Slice: "array", reflect.Map: "object", reflect.Struct: "object",
 }
 
 func (all schemaSet) compare(t *testing.T, path string, typ reflect.Type, schema *jsonSchema) {

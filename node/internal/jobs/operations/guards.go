@@ -82,13 +82,15 @@ func (s *Service) Await(ctx context.Context) {
 // Show returns a job that no node has as it will be once one has applied the operations, or false if they delete it.
 func (s *Service) Show(copied job.Snapshot) (job.Snapshot, bool) {
 	e := s.effectOn(copied)
-	return e.applyTo(copied), !e.deleted
+	return e.applyTo(copied), !e.deleted && !s.cfg.HasTombstone(copied.Job.ID)
 }
 
-// Deletes reports whether the operations delete a job.
-func (s *Service) Deletes(now job.Snapshot) bool { return s.effectOn(now).deleted }
+// hides reports whether a job is deleted, although the store may still have it.
+func (s *Service) hides(now job.Snapshot) bool {
+	return s.effectOn(now).deleted || s.cfg.HasTombstone(now.Job.ID)
+}
 
-// Shown returns the node's jobs for clients: those that no operation has deleted.
+// Shown returns the node's jobs for clients, without the deleted ones.
 func (s *Service) Shown() Jobs { return shownJobs{s} }
 
 type shownJobs struct{ service *Service }
@@ -96,7 +98,7 @@ type shownJobs struct{ service *Service }
 func (j shownJobs) Get(ctx context.Context, id job.ID) (job.Snapshot, error) {
 	j.service.Await(ctx)
 	now, err := j.service.cfg.Jobs.Get(ctx, id)
-	if err == nil && j.service.Deletes(now) {
+	if err == nil && j.service.hides(now) {
 		return job.Snapshot{}, store.ErrNotFound
 	}
 	return now, err
@@ -105,6 +107,6 @@ func (j shownJobs) Get(ctx context.Context, id job.ID) (job.Snapshot, error) {
 func (j shownJobs) List(ctx context.Context, q store.Query) (store.Page, error) {
 	j.service.Await(ctx)
 	page, err := j.service.cfg.Jobs.List(ctx, q)
-	page.Jobs = slices.DeleteFunc(page.Jobs, j.service.Deletes)
+	page.Jobs = slices.DeleteFunc(page.Jobs, j.service.hides)
 	return page, err
 }

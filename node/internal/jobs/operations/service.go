@@ -54,6 +54,8 @@ type Config struct {
 	Jobs        Jobs
 	Users       Users
 	ParseFilter ParseFilter
+	// HasTombstone reports whether another node has deleted its copy of a job.
+	HasTombstone func(job.ID) bool
 	// Retention is how long an operation is kept: the longest life of a job without execute_before.
 	Retention time.Duration
 	Logger    *slog.Logger

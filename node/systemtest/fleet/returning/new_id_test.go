@@ -58,16 +58,17 @@ func TestSnapshotOfARetiredNodeRepeatsNothingThatPeersHave(t *testing.T) {
 
 func TestOperatorAdoptsJobsWithoutAWitness(t *testing.T) {
 	run(t, "gossip", func(t *testing.T, w *world) {
-		id := w.submit(w.a, "k", "", 5*time.Second)
+		id, cancelled := w.submit(w.a, "k", "", 5*time.Second), w.submit(w.a, "cancelled", "", 5*time.Second)
 		c := w.clone()
 		w.b.Kill(nodetest.ProcessDeath)
 		w.start(c)
 		w.wantRuns(0)
-		if status := w.cancel(c, id); status != 503 {
+		if status := w.cancel(c, cancelled); status != 503 {
 			t.Errorf("the cancellation of a held job got %d", status)
 		}
 		w.post(c, "/cluster/held/adopt")
 		w.result(c, id)
+		w.wantPaths("k") // the cancellation was stored
 	})
 }
 

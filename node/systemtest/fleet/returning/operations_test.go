@@ -63,6 +63,7 @@ func TestHealthyClusterStoresNoOperation(t *testing.T) {
 		if count, operation, err := w.cancelAll(client.Query{}); count != 1 || operation != "" || err != nil {
 			t.Errorf("cancelled %d as %q: %v", count, operation, err)
 		}
+		time.Sleep(time.Second) // for the webhook
 		w.wantResponse(w.b, "DELETE /jobs/"+id, 200, `"deleted":true}`)
 		w.wantResponse(w.b, "DELETE /jobs?all=true", 200, `{"deleted":[]}`)
 		w.wantResponse(w.b, "GET /operations", 200, `{"operations":[]}`)
@@ -154,6 +155,7 @@ func TestOnlyTheLastPageStoresACancellation(t *testing.T) {
 				t.Fatal(err)
 			}
 			if count == 2 {
+				time.Sleep(time.Millisecond)
 				w.submit(w.b, "between-pages", "", time.Minute)
 			}
 		}
@@ -190,9 +192,8 @@ func TestReturningNodeReplaysOperationsInOrder(t *testing.T) {
 		if n := len(w.hooks.Of(cancelled)); n != 0 {
 			t.Errorf("the dropped webhook was sent %d times", n)
 		}
-		if again := w.submit(w.a, "finished", "", time.Hour); again == finished {
-			t.Error("the deleted job still holds its idempotency key")
-		}
+		w.result(w.a, w.submit(w.a, "finished", "", 0))
+		w.wantPaths("finished", "finished", "unfinished") // the idempotency key was free
 	})
 }
 
