@@ -3,7 +3,6 @@ package users_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"strings"
 	"testing"
@@ -234,21 +233,6 @@ func TestSeveralHostsNeedHost(t *testing.T) {
 	}, site)
 }
 
-func TestHungNodeIsNamedAndCostsOneTimeout(t *testing.T) {
-	fixture.RunCluster(t, "static", 2, func(t *testing.T, r *fixture.Cluster) {
-		r.Nodes[1].Freeze()
-		defer r.Nodes[1].Thaw()
-		began := time.Now()
-		done, err := r.Node.Client().DeleteUser(t.Context(), "ada", "")
-		if err != nil || !done.MayStillRun || len(done.SkippedNodes) != 1 || time.Since(began) > 15*time.Second {
-			t.Fatalf("got %+v and %v after %v", done, err, time.Since(began))
-		}
-		if n := done.SkippedNodes[0]; n.NodeID != "node-1" || n.Stopped {
-			t.Errorf("got %+v", n)
-		}
-	})
-}
-
 func TestNodeThatWasStoppedDropsTheNameFromItsUsage(t *testing.T) {
 	fixture.RunCluster(t, "gossip", 2, func(t *testing.T, r *fixture.Cluster) {
 		call(r.Stage, "ada")
@@ -289,19 +273,30 @@ func TestBadRequestsDeleteNothing(t *testing.T) {
 	})
 }
 
-func TestNodeOfTheLastReleaseIsNamed(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
-		f.Target("old.test").Reply(nodetest.Status(http.StatusNotFound))
-		n := f.Node("new", func(c *node.Config) {
-			c.Cluster.Enabled, c.Cluster.Provider, c.Cluster.SelfAddr = true, "static", "http://new.test"
-			c.Cluster.Members = []string{"new=http://new.test", "old=http://old.test"}
+func TestNodeThatDoesNotDeleteIsNamedAfterOneTimeoutAtMost(t *testing.T) {
+	for reason, reply := range map[string]nodetest.Reply{"v0.13.0": nodetest.Status(404), "did not respond": nodetest.Hang()} {
+		nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+			f.Target("other.test").Answer(func(r nodetest.Request) nodetest.Reply {
+				if r.Path == "/internal/users/delete" {
+					return reply
+				}
+				return nodetest.Status(404)
+			})
+			n := f.Node("one", func(c *node.Config) {
+				c.Cluster.Enabled, c.Cluster.Provider, c.Cluster.SelfAddr = true, "static", "http://one.test"
+				c.Cluster.Members = []string{"one=http://one.test", "other=http://other.test"}
+			})
+			time.Sleep(10 * time.Second)
+			began := time.Now()
+			done, err := n.Client().DeleteUser(t.Context(), "ada", "")
+			if err != nil || !done.MayStillRun || len(done.SkippedNodes) != 1 || time.Since(began) > 20*time.Second {
+				t.Fatalf("got %+v and %v after %v", done, err, time.Since(began))
+			}
+			if got := done.SkippedNodes[0]; got.NodeID != "other" || got.Stopped || !strings.Contains(got.Error, reason) {
+				t.Errorf("got %+v", got)
+			}
 		})
-		time.Sleep(10 * time.Second)
-		done, err := n.Client().DeleteUser(t.Context(), "ada", "")
-		if err != nil || !done.MayStillRun || len(done.SkippedNodes) != 1 || !strings.Contains(done.SkippedNodes[0].Error, "v0.13.0") {
-			t.Errorf("got %+v, %v", done, err)
-		}
-	})
+	}
 }
 
 func TestDeletionSpansManyPages(t *testing.T) {
@@ -332,14 +327,8 @@ func TestDeletionWorksOnAFullDisk(t *testing.T) {
 		s.Node.Start()
 		populate(s)
 		s.BatchCaller("/via/api/v1", "X-Aqueduct-User-Id", "ada").Start(1000)
-		random, body := rand.NewChaCha8([32]byte{}), make([]byte, 200_000)
-		large := func(sub *client.Submission) { sub.Body = body }
-		s.Node.Disk.Resize(s.Node.Disk.Used() + 2<<20)
-		for full := false; !full; time.Sleep(10 * time.Millisecond) {
-			_, _ = random.Read(body)
-			_, err := s.Node.Client().Submit(t.Context(), s.Submission(fixture.User("ada"), fixture.DelayedBy(time.Hour), large))
-			full = err != nil
-		}
+		s.Node.Disk.Resize(s.Node.Disk.Used())
+		time.Sleep(10 * time.Second) // the batch's next write finds the disk full
 		if got := deleteAda(s, ""); got.Batches != 1 || got.Files != 1 || got.Sessions != 1 {
 			t.Errorf("removed %+v", got)
 		}

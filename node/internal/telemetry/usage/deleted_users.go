@@ -108,8 +108,10 @@ func (l *Ledger) publishMark(hash string, at int64, now time.Time) {
 
 // applyMarks renames the rows that the unapplied marks cover, or for which also returns true. It then stores the marks.
 func (l *Ledger) applyMarks(ctx context.Context, also func(Day, *row) bool) (int, error) {
-	l.saving.Lock()
-	defer l.saving.Unlock()
+	if err := l.saving.Acquire(ctx, 1); err != nil {
+		return 0, err
+	}
+	defer l.saving.Release(1)
 	l.mu.Lock()
 	applying, days := maps.Clone(l.unapplied), slices.Collect(maps.Keys(l.days))
 	l.mu.Unlock()

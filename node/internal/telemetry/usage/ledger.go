@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -27,7 +29,7 @@ type Ledger struct {
 	corrupt *ratelog.Alarm
 	failed  *ratelog.Alarm
 
-	saving sync.Mutex // serializes Save, so that no write overtakes a later one
+	saving *semaphore.Weighted // serializes Save and applyMarks, so that no write overtakes a later one
 
 	mu    sync.Mutex // guards the fields below and every table
 	days  map[Day]*table
@@ -41,7 +43,7 @@ type Ledger struct {
 func Open(ctx context.Context, s store.KeyValues, logger *slog.Logger, now time.Time) (*Ledger, error) {
 	l := &Ledger{
 		Days: retentionDays, HasLimit: func(Key, bool) bool { return false }, store: s, days: map[Day]*table{},
-		marks: marks{}, unapplied: marks{},
+		saving: semaphore.NewWeighted(1), marks: marks{}, unapplied: marks{},
 		corrupt: ratelog.NewAlarm(logger, "usage record is unreadable"), failed: ratelog.NewAlarm(logger, "usage not saved; it stays in memory"),
 	}
 	if s == nil {

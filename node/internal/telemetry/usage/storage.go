@@ -112,8 +112,10 @@ func (l *Ledger) SaveBy(ctx context.Context, deadline time.Time) {
 
 // Save writes the changed rows, frees the memory of past days, and deletes the days that have expired.
 func (l *Ledger) Save(ctx context.Context, now time.Time) error {
-	l.saving.Lock()
-	defer l.saving.Unlock()
+	if err := l.saving.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer l.saving.Release(1)
 	changed, expired := l.sweep(now)
 	for _, c := range changed {
 		if err := l.write(ctx, c); err != nil {
