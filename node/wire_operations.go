@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/erasure"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
@@ -26,7 +27,7 @@ func (w *peerWiring) addOperations(context.Context) error {
 	longestWait := job.MaxDelayMS*time.Millisecond + w.cfg.QueuedTTL()
 	w.operations = operations.New(operations.Config{
 		Self: w.state.Self(), Table: w.state, Peers: &w.fanout, Absentees: missedNodes{w},
-		Jobs: w.jobs.records, Logger: w.deps.Logger,
+		Jobs: w.jobs.records, Users: erasure.Stored{Local: &w.erasure}, Logger: w.deps.Logger,
 		HasTombstone: func(id job.ID) bool { return w.tombstones != nil && w.tombstones.Deleted(id) },
 		Retention:    longestWait + max(w.cfg.CompletedTTL(), w.cfg.FailedTTL(), history.Completed, history.Failed),
 		ParseFilter: func(params url.Values) (operations.Filter, error) {

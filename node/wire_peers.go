@@ -13,6 +13,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/erasure"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/inheritance"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keyorder"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
@@ -37,6 +38,8 @@ type peerParts struct {
 	heir     *inheritance.Heir // nil if the store cannot hold jobs
 	// tombstones is nil if the node moves no jobs, or its store cannot delete any.
 	tombstones *rebalance.Tombstones
+	// erasure is filled by userWiring.
+	erasure erasure.Local
 	clusterParts
 	regionParts
 }

@@ -25,7 +25,8 @@ type userWiring struct {
 }
 
 func (w *userWiring) build(context.Context) error {
-	local := &erasure.Local{
+	local := &w.peers.erasure
+	*local = erasure.Local{
 		Jobs: w.jobs.records, Control: w.intake.webhooks, Mute: w.jobs.completion.Mute, Batches: w.batches.service,
 		Sessions: w.sockets.sessions, Usage: w.telemetry.ledger,
 	}
@@ -35,8 +36,7 @@ func (w *userWiring) build(context.Context) error {
 	}
 	service := &erasure.Service{
 		Local: local, NodeID: w.cfg.memberID(), Region: w.cfg.Regions.Self, Peers: &w.peers.fanout,
-		Ready: func() error { return nil }, Absent: w.absentMembers,
-		Stopped: func(id string) bool { return w.peers.census.Stopped(id) || w.peers.census.Dead(id) },
+		Ready: func() error { return nil }, Absent: w.absentMembers, Operations: w.peers.operations,
 	}
 	if w.peers.cluster != nil {
 		service.Ready = w.peers.cluster.Ready

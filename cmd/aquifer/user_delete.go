@@ -30,7 +30,7 @@ func (c *userCommand) delete(p *process, node *client.Client) error {
 		_, _ = fmt.Fprintf(p.stderr, "not finished at %s: %s\n", printable(n.NodeID), printable(n.Error))
 	}
 	if done.OperationID != "" {
-		_, _ = fmt.Fprintf(p.stderr, "the deletion is stored as operation %s, and those nodes apply it when they return\n",
+		_, _ = fmt.Fprintf(p.stderr, "the deletion is stored as operation %s, and absent nodes apply it when they return\n",
 			printable(done.OperationID))
 	}
 	switch {

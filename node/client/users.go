@@ -13,7 +13,7 @@ type UserDeletion struct {
 	Removed UserCounts `json:"removed"`
 	// SkippedNodes has the nodes and regions at which the deletion has not succeeded.
 	SkippedNodes []SkippedNode `json:"skipped_nodes,omitempty"`
-	// OperationID is set if the deletion is stored for those nodes.
+	// OperationID is set if the deletion is stored for absent nodes.
 	OperationID string `json:"operation_id,omitempty"`
 	// MayStillRun means that one of them may run the user's jobs, or that the deletion is not stored.
 	MayStillRun bool `json:"may_still_run,omitzero"`

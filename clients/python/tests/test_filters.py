@@ -25,10 +25,10 @@ def test_finished_jobs_are_deleted(client: aquifer.Client, job: aquifer.Submissi
 
 
 def test_user_is_deleted(client: aquifer.Client, job: aquifer.Submission) -> None:
-    job["user_id"] += "/a.b"
+    user = job["user_id"] = f"{job['user_id']}/a.b"
     client.submit(**job)
-    assert client.delete_user(job["user_id"])["removed"]["jobs"] == 1
-    assert list(client.list_jobs(user_id=job["user_id"])) == []
+    assert client.delete_user(user)["removed"]["jobs"] == 1
+    assert list(client.list_jobs(user_id=user)) == []
 
 
 def test_unset_filter_value_is_rejected(client: aquifer.Client, job: aquifer.Submission) -> None:

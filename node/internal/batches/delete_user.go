@@ -3,12 +3,10 @@ package batches
 import (
 	"cmp"
 	"context"
-	"errors"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // deletedUser owns the tombstones of a deleted user's objects, which outlast the objects by weeks.
@@ -73,7 +71,7 @@ func (d *driver) abandon(ctx context.Context) error {
 }
 
 // deleteWithoutName deletes this node's share of an object, and leaves a tombstone for the other nodes' shares. That
-// replaces any earlier tombstone. A full disk takes no tombstone, but must not prevent the deletion, which frees space.
+// replaces any earlier tombstone.
 func (s *Service) deleteWithoutName(ctx context.Context, o *object) error {
 	nameless := *o
 	nameless.Owner, nameless.Lines = Owner{User: deletedUser}, 0
@@ -82,8 +80,7 @@ func (s *Service) deleteWithoutName(ctx context.Context, o *object) error {
 			return err
 		}
 	}
-	err := s.Records.put(ctx, nameless.tombstone(o.ID))
-	if err != nil && !errors.Is(err, store.ErrFull) {
+	if err := s.Records.put(ctx, nameless.tombstone(o.ID)); err != nil {
 		return err
 	}
 	return (&cleaner{Service: s}).remove(ctx, &nameless)

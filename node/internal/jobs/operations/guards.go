@@ -56,7 +56,7 @@ func (s *Service) Redelivering(ctx context.Context, id job.ID) {
 
 // Arrived is called for a job that has come from another node or from a copy. It does not block.
 func (s *Service) Arrived(j *job.Job) {
-	if len(s.index.covering(j)) == 0 {
+	if len(s.index.covering(j)) == 0 && len(s.deletionsOfOwner(j)) == 0 {
 		return
 	}
 	s.mu.Lock()

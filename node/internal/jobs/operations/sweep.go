@@ -91,16 +91,21 @@ func (s *Service) sweep(ctx context.Context) (failure error) {
 }
 
 func (s *Service) applyOperation(ctx context.Context, op *entry) error {
-	var err error
 	r := op.Request
+	s.mu.Lock()
+	applied := s.appliedHere[op.ID]
+	s.mu.Unlock()
+	if r.Action == DeleteUser && !applied { // first, because a batch submits a deleted line again
+		if err := s.cfg.Users.Erase(ctx, r, op.cutoff); err != nil {
+			return err
+		}
+	}
+	var err error
 	if r.Job.IsZero() {
 		err = s.applyToMatches(ctx, op)
 	} else {
 		err = s.applyToIDs(ctx, []job.ID{r.Job})
 	}
-	s.mu.Lock()
-	applied := s.appliedHere[op.ID]
-	s.mu.Unlock()
 	switch {
 	case err != nil:
 		return err
@@ -108,8 +113,6 @@ func (s *Service) applyOperation(ctx context.Context, op *entry) error {
 		return s.changes.FreeKeys(ctx, r, op.filter, func(id job.ID) bool {
 			return op.covers(&job.Job{ID: id, CreatedAt: id.Time().UnixMilli(), Request: job.Request{UserID: r.User}})
 		})
-	case r.Action == DeleteUser && !applied:
-		return s.cfg.Users.Erase(ctx, r, op.cutoff)
 	}
 	return nil
 }
@@ -147,7 +150,24 @@ func (s *Service) applyToIDs(ctx context.Context, ids []job.ID) error {
 			jobs = append(jobs, now)
 		}
 	}
+	for _, now := range jobs {
+		for _, op := range s.deletionsOfOwner(now.Job) {
+			if err := s.cfg.Users.Erase(ctx, op.Request, op.cutoff); err != nil {
+				return err
+			}
+		}
+	}
 	return s.applyToJobs(ctx, jobs)
+}
+
+// deletionsOfOwner returns the deletions of users that cover the record of a file or a batch. A record has no user ID.
+func (s *Service) deletionsOfOwner(j *job.Job) []*entry {
+	if !j.IsRecord() || s.index.empty() {
+		return nil
+	}
+	return slices.DeleteFunc(s.index.under(indexKey{user: j.Request.RecordOwner}), func(op *entry) bool {
+		return op.Request.Action != DeleteUser || j.CreatedAt >= op.cutoff.Local()
+	})
 }
 
 // applyToJobs makes some jobs match the operations.

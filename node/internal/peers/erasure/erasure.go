@@ -7,7 +7,8 @@
 //  3. The second pass removes what has moved between nodes during the first, and what a job at one node has written to
 //     a session at another. A pass that has failed at some node is made up for by one more.
 //
-// A node that misses a round is left out of the later ones, so that a hung node costs only one short timeout.
+// A node that misses a round is left out of the later ones, so that a hung node costs only one short timeout. The
+// deletion is then stored in package operations, and each node applies it through Stored.
 //
 // The owners of objects at a provider stay, because an object without an owner would be open to others. Those records
 // have only a hash of the user's ID.
@@ -24,6 +25,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
@@ -49,13 +51,9 @@ type Service struct {
 	Ready func() error
 	// Absent returns the former members that have sessions or batches on their disks, or jobs in Valkey.
 	Absent func() []string
-	// Stopped reports whether a member is known not to run.
-	Stopped func(id string) bool
 	// Restoring reports whether this node may have jobs to restore from Valkey.
-	Restoring func() bool
-	// Missed stores a deletion that has not reached some nodes or regions, and returns the ID of that operation. It may
-	// be nil.
-	Missed func(ctx context.Context, user User, skipped []client.SkippedNode) (operationID string, _ error)
+	Restoring  func() bool
+	Operations *operations.Service
 }
 
 // round is the request and the response at Path.
@@ -99,6 +97,7 @@ func (r *round) hasMissed(region, name string) bool {
 // Delete deletes a user at all nodes. It returns a fault only before it has removed anything. From then on it continues
 // if ctx ends.
 func (s *Service) Delete(ctx context.Context, user User) (client.UserDeletion, error) {
+	began := s.Operations.Now()
 	q := round{User: []byte(user.ID), Host: user.Host, Scope: fanout.Fleet}
 	total, err := s.ask(ctx, q)
 	if err = cmp.Or(err, ctx.Err(), total.checkOneHost()); err != nil {
@@ -119,7 +118,7 @@ func (s *Service) Delete(ctx context.Context, user User) (client.UserDeletion, e
 			succeeded++
 		}
 	}
-	return s.conclude(ctx, user, total), nil
+	return s.conclude(ctx, user, began, total), nil
 }
 
 // checkOneHost returns a fault unless a survey shows that each route has the user's ID at one host at most.
@@ -142,23 +141,25 @@ func (r *round) checkOneHost() error {
 	return nil
 }
 
-// conclude stores the deletion if it has missed a node, and returns the response.
-func (s *Service) conclude(ctx context.Context, user User, total round) client.UserDeletion {
+// conclude stores the deletion if a node lacks it, and returns the response. That may be a node that was taken over or
+// a drained region, which are not reported as skipped.
+func (s *Service) conclude(ctx context.Context, user User, began time.Time, total round) client.UserDeletion {
 	done := client.UserDeletion{UserID: user.ID, Removed: total.Removed.counts()}
+	var names []string
 	for _, m := range slices.Concat(total.Missed, total.Failed) {
 		done.SkippedNodes = append(done.SkippedNodes, m.Node)
-	}
-	if len(done.SkippedNodes) == 0 {
-		return done
+		names = append(names, m.Node.NodeID)
 	}
 	slices.SortFunc(done.SkippedNodes, func(a, b client.SkippedNode) int { return cmp.Compare(a.NodeID, b.NodeID) })
-	if s.Missed != nil {
-		if id, err := s.Missed(ctx, user, done.SkippedNodes); err == nil { // otherwise the response asks for a repeat
-			done.OperationID = id
+	request := operations.Request{Action: operations.DeleteUser, User: user.ID, Host: user.Host}
+	stored := s.Operations.Store(ctx, request, began, names)
+	done.OperationID, done.MayStillRun = stored.ID, stored.MayStillRun
+	for i, n := range done.SkippedNodes {
+		done.SkippedNodes[i].Stopped = stored.Stopped[n.NodeID]
+		if !stored.Stopped[n.NodeID] {
+			done.MayStillRun = true // even if it has the operation, it has not finished
 		}
 	}
-	mayRun := func(n client.SkippedNode) bool { return !n.Stopped }
-	done.MayStillRun = done.OperationID == "" || slices.ContainsFunc(done.SkippedNodes, mayRun)
 	return done
 }
 
@@ -219,16 +220,9 @@ func (s *Service) missesOf(result fanout.Result[round]) (misses []miss) {
 		missing = append(missing, fanout.Missing{Node: id, Err: fanout.ErrAway})
 	}
 	for _, m := range missing {
-		responds := errors.Is(m.Err, errOlderRelease)
+		silentRegion := m.Region != "" && !errors.Is(m.Err, errOlderRelease)
 		misses = append(misses, miss{s.Region, client.SkippedNode{
-			NodeID: m.String(), Error: m.Err.Error(),
-			Away:    errors.Is(m.Err, fanout.ErrAway) || (m.Region != "" && !responds),
-			Stopped: m.Node != "" && !responds && s.Stopped(m.Node),
-		}})
-	}
-	for _, name := range fanout.RegionNames(result.Retired) {
-		misses = append(misses, miss{s.Region, client.SkippedNode{
-			NodeID: name, Error: "it has stopped after a drain or a takeover", Away: true, Stopped: true,
+			NodeID: m.String(), Error: m.Err.Error(), Away: silentRegion || errors.Is(m.Err, fanout.ErrAway),
 		}})
 	}
 	return misses

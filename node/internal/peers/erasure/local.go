@@ -39,6 +39,15 @@ func (u User) includesHost(host string) bool {
 	return u.Host == "" || host == "" || sitesession.HostName(host) == sitesession.HostName(u.Host)
 }
 
+// owns reports whether a job goes with the user. A shared job stays, because other users may wait for it.
+func (u User) owns(j *job.Job) bool {
+	return j.Request.UserID == u.ID && j.Request.Scope != job.ScopeShared
+}
+
+func (u User) isAtOtherHost(j *job.Job) bool {
+	return j.Request.ToSession() && !u.includesHost(j.Request.Session().Host)
+}
+
 // Covers reports whether a thing is old enough to be deleted. For a job it gets the job's ID and CreatedAt. For anything
 // else it gets the zero ID and a time in Unix ms, and must then also hold for all earlier times.
 type Covers func(id job.ID, createdAt int64) bool
@@ -93,19 +102,10 @@ type erasure struct {
 func (e *erasure) coversTime(at int64) bool { return e.covers(job.ID{}, at) }
 
 func (e *erasure) coversJob(j *job.Job) bool {
-	r := &j.Request
-	switch {
-	case r.BatchLine != nil && slices.Contains(e.batchIDs, r.BatchLine.Batch):
+	if line := j.Request.BatchLine; line != nil && slices.Contains(e.batchIDs, line.Batch) {
 		return true // a batch submits its lines long after its creation
-	case r.ToSession() && !e.user.includesHost(r.Session().Host):
-		return false
 	}
-	return e.covers(j.ID, j.CreatedAt)
-}
-
-// Owns reports whether a job goes with its user. A shared job stays, because other users may wait for it.
-func (u User) Owns(j *job.Job) bool {
-	return j.Request.UserID == u.ID && j.Request.Scope != job.ScopeShared
+	return !e.user.isAtOtherHost(j) && e.covers(j.ID, j.CreatedAt)
 }
 
 // pages iterates over the covered jobs that match a query, from newest to oldest.
@@ -185,7 +185,7 @@ func (e *erasure) stop(ctx context.Context, s job.Snapshot) error {
 			e.dropped.Add(1)
 		}
 	}()
-	if unfinished && e.user.Owns(s.Job) {
+	if unfinished && e.user.owns(s.Job) {
 		_, err := e.Control.Cancel(ctx, id)
 		if err == nil {
 			e.cancelled.Add(1)
@@ -214,7 +214,7 @@ func movedOn(err error) bool {
 
 // deleteJobs spares the jobs that the user has submitted since stopJobs began.
 func (e *erasure) deleteJobs(ctx context.Context) (failure error) {
-	stays := func(s job.Snapshot) bool { return !e.user.Owns(s.Job) || bytes.Compare(s.Job.ID[:], e.newest[:]) > 0 }
+	stays := func(s job.Snapshot) bool { return !e.user.owns(s.Job) || bytes.Compare(s.Job.ID[:], e.newest[:]) > 0 }
 	for page, err := range e.pages(ctx, store.Query{UserID: e.user.ID}) {
 		page = slices.DeleteFunc(page, stays)
 		if err == nil && len(page) > 0 {

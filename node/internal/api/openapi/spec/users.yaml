@@ -95,7 +95,7 @@ components:
               error: {type: string}
               away: {type: boolean, description: "The node has left its cluster, or the region is silent."}
               stopped: {type: boolean, description: It is known not to run.}
-        operation_id: {type: string, description: Present if the deletion is stored for the skipped nodes.}
+        operation_id: {type: string, description: Present if the deletion is stored for absent nodes.}
         may_still_run: {type: boolean, description: "Present if nodes were skipped, unless all of them are stopped and the deletion is stored."}
     UserTimeline:
       type: object
