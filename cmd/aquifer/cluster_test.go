@@ -130,3 +130,27 @@ func TestTakeoverMentionsOnlyUncopiedJobsThatExist(t *testing.T) {
 		}
 	}
 }
+
+func TestStoredCancellationFailsOnlyIfItsJobsMayStillRun(t *testing.T) {
+	const page = `{"cancelled":[],"operation_id":"op1","skipped_nodes":[{"node_id":"b","error":"e","away":true}]`
+	for rest, want := range map[string]exitCode{`}`: exitDone, `,"may_still_run":true}`: exitFailed} {
+		got := against(t, answer(200, page+rest), "", "job", "cancel", "--user", "ada")
+		mayRun := strings.Contains(got.stderr, "may still run")
+		if got.code != want || !strings.Contains(got.stderr, "stored as operation op1") || mayRun != (want == exitFailed) {
+			t.Errorf("with %s: %+v", rest, got)
+		}
+	}
+}
+
+func TestOperationsAreListedAsTextAndWithdrawn(t *testing.T) {
+	const list = `{"operations":[{"operation_id":"op1","action":"cancel","filter":"user_id=a\u001b","scope":"fleet",` +
+		`"waits_for":["b","c"]}]}`
+	got := against(t, answer(200, list), "", "operations")
+	if got.code != exitDone || !strings.Contains(got.stdout, "cancel  fleet  b,c") || strings.Contains(got.stdout, "\x1b") {
+		t.Errorf("%+v", got)
+	}
+	got = against(t, answer(200, `{"operation_id":"op1","missing_nodes":["b"]}`), "", "operations", "withdraw", "op1")
+	if got.code != exitDone || got.stdout != "withdrew op1\n" || !strings.Contains(got.stderr, "not confirmed by b") {
+		t.Errorf("%+v", got)
+	}
+}

@@ -1,5 +1,6 @@
 from typing import Any
 
+import httpx2
 import pytest
 
 import aquifer
@@ -63,3 +64,13 @@ def test_docstring_names_each_method_with_a_filter() -> None:
     methods = [name for name in vars(aquifer.Client) if name.endswith("_jobs")]
     assert methods
     assert [name for name in methods if name not in (aquifer.Client.__doc__ or "")] == []
+
+
+def test_stored_cancellation_is_an_error_only_if_its_jobs_may_still_run() -> None:
+    page: dict[str, Any] = {"cancelled": [], "operation_id": "op1", "skipped_nodes": [{"node_id": "b", "error": "away"}]}
+    transport = httpx2.MockTransport(lambda _: httpx2.Response(200, json=page))
+    with aquifer.Client("127.0.0.1:1", http_client=httpx2.Client(transport=transport)) as client:
+        assert client.cancel_jobs(user_id="ada") == []
+        page["may_still_run"] = True
+        with pytest.raises(aquifer.SkippedNodesError, match="stored as operation op1"):
+            client.cancel_jobs(user_id="ada")

@@ -68,6 +68,14 @@ test("a skipped node is an error", async () => {
   await assert.rejects(partial.cancelJobs({ all: true }), SkippedNodesError);
 });
 
+test("a stored cancellation is an error only if its jobs may still run", async () => {
+  const page = { cancelled: [], operation_id: "op1", skipped_nodes: [{ node_id: "n2", error: "unreachable" }] };
+  const stopped = new Client(node, { fetch: async () => Response.json(page) });
+  assert.deepEqual(await stopped.cancelJobs({ all: true }), []);
+  const cutOff = new Client(node, { fetch: async () => Response.json({ ...page, may_still_run: true }) });
+  await assert.rejects(cutOff.cancelJobs({ all: true }), { name: "SkippedNodesError", operationId: "op1" });
+});
+
 test("a job waits for its order key", async () => {
   const user_id = randomUUID();
   const first = await client.submit(endpoint().job({ user_id, order_key: 7, delay_ms: 3_600_000 }));

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
@@ -95,7 +94,7 @@ func TestATakeoverDoesNotRestoreADeletedJob(t *testing.T) {
 	w.awaitCopies(ids, "finished", "1")
 	a.stop()
 	for _, id := range ids {
-		if err := b.Delete(t.Context(), id); err == nil || !strings.Contains(err.Error(), "may remain at a") {
+		if err := b.Delete(t.Context(), id); err != nil { // it is stored for a, which is known to be stopped
 			t.Fatalf("the deletion: %v", err)
 		}
 	}

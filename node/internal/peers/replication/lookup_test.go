@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 func TestCancellationOnAnEmptyDiskWaitsForValkey(t *testing.T) {
@@ -26,15 +27,15 @@ func TestCancellationOnAnEmptyDiskWaitsForValkey(t *testing.T) {
 	if cancelled() {
 		t.Fatal("cancelled without Valkey")
 	}
-	var last error
-	for _, err := range a.CancelMatching(t.Context(), client.Query{UserID: "u"}) {
-		last = err
+	q := client.Query{UserID: "u", Totals: new(client.Totals)}
+	for id, err := range a.CancelMatching(t.Context(), q) {
+		t.Errorf("a cancellation by filter has yielded %q, %v", id, err)
 	}
-	if !errors.As(last, new(*client.SkippedNodesError)) {
-		t.Errorf("a cancellation by filter ended with %v", last)
+	if q.Totals.OperationID == "" {
+		t.Error("the cancellation by filter is not stored")
 	}
 	a.cable.mend()
-	w.until("the job is cancelled", cancelled)
+	w.until("the job is cancelled", func() bool { j, _ := a.Get(t.Context(), id); return j.Reason == job.ReasonCancelled })
 }
 
 func TestCancellationIsConfirmedOnlyWithItsCopy(t *testing.T) {

@@ -249,12 +249,12 @@ func TestRegionIsNotMissingAfterItsTakeover(t *testing.T) {
 		f.must(nil, err)
 		return len(list.OtherRegions) > 0
 	}
-	if f.iad.cancelAll(client.ScopeFleet) == nil || !isMissing(false) {
+	if !f.iad.missesJobs(client.ScopeFleet) || !isMissing(false) {
 		t.Error("ams is not missing before its takeover")
 	}
 	f.takeOver(false)
-	if err := f.iad.cancelAll(client.ScopeFleet); err != nil {
-		t.Error(err)
+	if err := f.iad.cancelAll(client.ScopeFleet); err != nil || f.iad.missesJobs(client.ScopeFleet) {
+		t.Errorf("ams is missing after its takeover: %v", err)
 	}
 	if isMissing(false) || !isMissing(true) { // it may only be cut off, and go on sending
 		t.Error("only a pause must need the confirmation of ams")
@@ -276,12 +276,12 @@ func TestRegionIsNotMissingAfterATakeoverInTwoSteps(t *testing.T) {
 	f.must(f.iad.PauseTarget(t.Context(), "192.0.2.1"))
 	second.die()
 	f.ams.die()
-	if move := f.takeOver(false); f.iad.cancelAll(client.ScopeFleet) == nil {
+	if move := f.takeOver(false); !f.iad.missesJobs(client.ScopeFleet) {
 		t.Errorf("ams is not missing after %+v", move)
 	}
 	f.takeOver(true)
-	if err := f.iad.cancelAll(client.ScopeFleet); err != nil {
-		t.Error(err)
+	if err := f.iad.cancelAll(client.ScopeFleet); err != nil || f.iad.missesJobs(client.ScopeFleet) {
+		t.Errorf("ams is missing after its takeover: %v", err)
 	}
 }
 
@@ -292,7 +292,7 @@ func TestRegionWithAJobWithoutACopyIsMissingAfterItsTakeover(t *testing.T) {
 	f.ams.submit(f.publicJob("uncopied"), "sync")
 	time.Sleep(2 * time.Second) // lets the timer of the nodes' reports run out
 	f.ams.die()
-	if move := f.takeOver(false); move.Uncopied == 0 || f.iad.cancelAll(client.ScopeFleet) == nil {
+	if move := f.takeOver(false); move.Uncopied == 0 || !f.iad.missesJobs(client.ScopeFleet) {
 		t.Errorf("ams is not missing after %+v", move)
 	}
 }

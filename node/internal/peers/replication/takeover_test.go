@@ -1,6 +1,7 @@
 package replication_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -227,6 +228,31 @@ func (m *member) cancelAll(scope string) error {
 	return nil
 }
 
+// missesJobs reports whether a list of a scope's unfinished jobs skips a node or a region.
+func (m *member) missesJobs(scope string) (misses bool) {
+	for _, err := range m.List(m.w.t.Context(), client.Query{Scope: scope, Status: job.Queued}) {
+		misses = errors.As(err, new(*client.SkippedNodesError))
+	}
+	return misses
+}
+
+func TestHeirAppliesTheCancellationThatWasStoredForADeadNode(t *testing.T) {
+	w := newWorld(t)
+	nodes := w.startCluster([]string{"a", "b"}, nil)
+	a, b := nodes["a"], nodes["b"]
+	a.pause()
+	ids := a.submitOwned(3)
+	a.die()
+	if err := b.cancelAll(client.ScopeRegion); err != nil {
+		t.Fatal(err)
+	}
+	if j, err := b.Get(t.Context(), ids[0]); err != nil || j.Reason != job.ReasonCancelled {
+		t.Errorf("the copy is shown as %+v: %v", j, err)
+	}
+	w.until("a is taken over", func() bool { _, err := b.TakeOver(t.Context(), "a"); return err == nil })
+	w.until("the jobs are cancelled", func() bool { return b.count(client.Query{Reason: job.ReasonCancelled}) == 3 })
+}
+
 func TestNodeIsNotMissingRightAfterItsTakeover(t *testing.T) {
 	w := newWorld(t)
 	nodes := w.startCluster([]string{"a", "b"}, nil)
@@ -234,14 +260,14 @@ func TestNodeIsNotMissingRightAfterItsTakeover(t *testing.T) {
 	a.pause()
 	a.submitOwned(3)
 	a.die()
-	if b.cancelAll(client.ScopeRegion) == nil {
-		t.Error("the cancellation has succeeded before the takeover")
+	if !b.missesJobs(client.ScopeRegion) {
+		t.Error("a is not missing before its takeover")
 	}
 	if _, err := b.TakeOver(t.Context(), "a"); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.cancelAll(client.ScopeRegion); err != nil {
-		t.Error(err)
+	if b.missesJobs(client.ScopeRegion) {
+		t.Error("a is missing after its takeover")
 	}
 }
 
