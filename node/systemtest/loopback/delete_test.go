@@ -1,10 +1,14 @@
 package loopback_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/systemtest/internal/fixture"
 )
 
 func replicates() []string {
@@ -105,4 +109,45 @@ func TestDeletingAUserLeavesNothingInValkey(t *testing.T) {
 	w.wantNoTraceOfJobs()
 	n.stop()
 	w.wantNoTraceOfJobs()
+}
+
+func TestTakeoverEndsTheBatchOfADeletedUser(t *testing.T) {
+	t.Parallel()
+	w := newValkeyFixture(t)
+	withRoute := func(name string) *testNode {
+		n := w.node(name, append(replicates(), "AQUIFER_TAKEOVER_SECONDS=3600", "AQUIFER_SHUTDOWN_KEEP_BACKLOG=true")...)
+		n.stop()
+		n.cfg.Routes = map[string]node.Route{"api": {URL: w.target.URL, LocalBatches: true}}
+		n.cfg.Targets.Default.RPS = 1
+		n.start()
+		return n
+	}
+	a := withRoute("a")
+	post := func(path, contentType, body string) (created struct{ ID string }) {
+		r, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, a.url+"/via/api/v1"+path, strings.NewReader(body))
+		r.Header = http.Header{"Content-Type": {contentType}, "X-Aqueduct-User-Id": {"ada"}}
+		resp, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		if err := json.NewDecoder(resp.Body).Decode(&created); err != nil || created.ID == "" {
+			t.Fatalf("%s got %d: %v", path, resp.StatusCode, err)
+		}
+		return created
+	}
+	file := post("/files", fixture.FormType, fixture.FormOf("purpose", "batch", "file", fixture.NumberedLines(100)))
+	post("/batches", "application/json", fixture.CreationOf(file.ID, ""))
+	a.stop()
+	b := withRoute("b")
+	until(t, `"operation_id"`, func() string { return b.do(http.MethodDelete, "/users/ada", "").body })
+	until(t, `"jobs"`, func() string { return b.do(http.MethodPost, "/cluster/takeover/a", "").body })
+	// Only the tombstones of the file and the batch stay.
+	until(t, "[2]", func() string {
+		names, _ := w.Do("KEYS", "*job:*").AsStrSlice()
+		return fmt.Sprint([]int{len(names)})
+	})
+	if got := b.do(http.MethodGet, "/batches?user_id=ada", ""); got.code != http.StatusOK || strings.Contains(got.body, "batch_aq") {
+		t.Errorf("got %d %s", got.code, got.body)
+	}
 }

@@ -64,6 +64,21 @@ func TestReturningRegionEndsHerBatchAndCountsItWithoutHerName(t *testing.T) {
 	})
 }
 
+func TestCallThatAStoredDeletionCutsCountsWithoutHerName(t *testing.T) {
+	inTwoRegions(t, func(s *fixture.Stage, g *fixture.Regional) {
+		s.Target.Reply(nodetest.Hang())
+		running := s.StartViaRequest("POST", "/via/plain/chat/completions", `{"model":"small"}`, "X-Aqueduct-User-Id", "ada")
+		time.Sleep(time.Second)
+		g.Cut("ord", "ams")
+		storeDeletion(s.T, g.Nodes["ord"])
+		g.Heal("ord", "ams")
+		running.Wait()
+		time.Sleep(time.Minute)
+		wantHoldings(s, "ada", nothing)
+		wantHoldings(s, "(deleted)", "0 jobs, 0 sessions, 1 calls")
+	})
+}
+
 func TestStoredDeletionSparesWhatSheHasMadeSince(t *testing.T) {
 	inTwoRegions(t, func(s *fixture.Stage, g *fixture.Regional) {
 		for _, chat := range []string{"old", "continued"} {
