@@ -207,7 +207,7 @@ func TestADeletedJobDoesNotReturnWithADisk(t *testing.T) {
 				}
 				<-time.After(2 * time.Minute)
 				r.Node = r.Nodes[1-away]
-				if status, body := r.Ask(http.MethodDelete, "/jobs/"+id, ""); !strings.Contains(body, "may remain at") {
+				if status, body := r.Ask(http.MethodDelete, "/jobs/"+id, ""); !strings.Contains(body, `"operation_id"`) {
 					t.Fatalf("the deletion: %d %s", status, body)
 				}
 				r.Node.Stop()

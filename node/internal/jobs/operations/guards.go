@@ -26,12 +26,18 @@ func (s *Service) Cancels(ctx context.Context, now job.Snapshot) bool {
 
 // DropsWebhook reports whether a webhook that is about to be sent must be dropped instead.
 func (s *Service) DropsWebhook(ctx context.Context, id job.ID) bool {
-	s.cfg.Table.Await(ctx)
-	if s.index.empty() {
+	if s.cfg.Table.Wait() == fleetstate.NoWait && s.index.empty() {
 		return false
 	}
 	now, err := s.cfg.Jobs.Get(ctx, id)
-	return err == nil && s.effectOn(now).droppedAt != 0 // the delivery reads the job too, and handles an error
+	switch {
+	case err != nil:
+		return false // the delivery reads the job too, and handles the error
+	case now.Job.Voided(now.State):
+		return false // it sends nothing, and its client's retry waits for it
+	}
+	s.cfg.Table.Await(ctx)
+	return s.effectOn(now).droppedAt != 0
 }
 
 // Redelivering exempts a job's webhook from the operations so far. Call it before the webhook is pending again.

@@ -162,7 +162,7 @@ func TestLostRegionIsRememberedThroughARestart(t *testing.T) {
 		f.nodes["ord-1"].Stop()
 		f.nodes["ord-1"].Start()
 		time.Sleep(5 * time.Second)
-		f.want("ord-1", "Region ams is lost.* It held 5 jobs without a copy.*")
+		f.want("ord-1", "Region ams is lost.* It held 5 jobs without a copy.*\nnotice: Node ord-1 has reached no other.*")
 		f.wantLostRegions("ord-1", 1)
 	})
 }
