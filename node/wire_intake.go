@@ -162,7 +162,8 @@ func (w *intakeWiring) newProxy(in *intake.Intake) *proxy.Proxy {
 // newWebhookControl returns the part that drops and redelivers webhooks.
 func (w *intakeWiring) newWebhookControl(in *intake.Intake) *cancellation.Webhooks {
 	control := &cancellation.Webhooks{
-		Canceller: w.jobs.canceller, Queue: w.jobs.webhooks, Runner: w.jobs.hookRunner, EndBackoff: w.jobs.scheduler.RequeueDelivery,
+		Canceller: w.jobs.canceller, Queue: w.jobs.webhooks, Runner: w.jobs.hookRunner,
+		EndBackoff: w.jobs.scheduler.RequeueDelivery,
 		Requeue: func(ctx context.Context, id job.ID) error {
 			w.peers.operations.Redelivering(ctx, id)
 			return in.Redeliver(ctx, id)

@@ -132,7 +132,8 @@ func (w *limitWiring) addBackendPauses(ctx context.Context) error {
 	}
 	w.pauses = service
 	w.register(feature{
-		Name: "backend pauses", Configure: func(c *api.Config) { c.Pauses = service }, Run: service.Run, Routes: service.Routes(),
+		Name: "backend pauses", Configure: func(c *api.Config) { c.Pauses = service },
+		Run: service.Run, Routes: service.Routes(),
 	})
 	return nil
 }

@@ -140,7 +140,10 @@ func (w *modelWiring) addRevocations(ctx context.Context) (err error) {
 	w.reloads.revocations.Store(w.revocations)
 	jobs := revocation.Jobs{List: w.jobs.records.List, CancelWaiting: w.jobs.canceller.CancelWaiting}
 	cancelCalls := func(ctx context.Context, user string) error { return w.revocations.CancelCalls(ctx, jobs, user) }
-	w.register(feature{Name: "revocations", Run: func(ctx context.Context) error { w.revocations.Run(ctx, cancelCalls); return nil }})
+	w.register(feature{Name: "revocations", Run: func(ctx context.Context) error {
+		w.revocations.Run(ctx, cancelCalls)
+		return nil
+	}})
 	if w.storage.replicator != nil {
 		keepCopy := func(ctx context.Context) error { w.revocations.KeepCopy(ctx, w.storage.replicator); return nil }
 		w.register(feature{Name: "revocation copy", Run: keepCopy})

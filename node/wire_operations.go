@@ -20,8 +20,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// addOperations makes the node follow the cancellations and deletions that have missed it, or another node whose jobs it
-// gets.
+// addOperations makes the node follow the cancellations and deletions that have missed it, or another node whose jobs
+// it gets.
 func (w *peerWiring) addOperations(context.Context) error {
 	history := w.cfg.history()
 	longestWait := job.MaxDelayMS*time.Millisecond + w.cfg.QueuedTTL()

@@ -63,7 +63,8 @@ func (w *peerWiring) addTombstones(ctx context.Context) error {
 		return nil
 	}
 	t := &rebalance.Tombstones{
-		Table: w.state, Store: w.storage.store, Local: local, MayBeCopied: w.mayBeCopied, Changed: func(context.Context, []job.ID) {},
+		Table: w.state, Store: w.storage.store, Local: local, MayBeCopied: w.mayBeCopied,
+		Changed: func(context.Context, []job.ID) {},
 	}
 	if w.storage.replicator != nil {
 		t.Changed = w.storage.replicator.Changed

@@ -10,8 +10,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 )
 
-// openState loads the table that the fleet replicates. The cluster and the regions are built later, so the table reaches
-// them through callbacks.
+// openState loads the table that the fleet replicates. The cluster and the regions are built later, so the table
+// reaches them through callbacks.
 func (w *peerWiring) openState(ctx context.Context) (err error) {
 	c := fleetstate.Config{
 		Self: fleetstate.NodeName{ID: w.cfg.memberID()}, Store: w.storage.pairs, Logger: w.deps.Logger,

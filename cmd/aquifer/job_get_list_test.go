@@ -168,7 +168,7 @@ func TestListStopsAtTheLimit(t *testing.T) {
 func TestListSendsFilters(t *testing.T) {
 	var asked []string
 	got := against(t, jobs(t, 1, &asked), "", "job", "list", "--user", "a&b", "--status", "failed", "--target", "a:80", "--webhook", "rejected", "--limit", "7")
-	if want := "limit=8&scope=region&status=failed&target=a%3A80&user_id=a%26b&webhook=rejected"; len(asked) != 1 || asked[0] != want {
+	if want := "limit=8&scope=fleet&status=failed&target=a%3A80&user_id=a%26b&webhook=rejected"; len(asked) != 1 || asked[0] != want {
 		t.Errorf("asked %q, want %q", asked, want)
 	}
 	header := "JOB  CREATED"

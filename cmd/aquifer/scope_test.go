@@ -18,9 +18,10 @@ func TestCommandsSayWhatTheyCover(t *testing.T) {
 		code                     exitCode
 		stderr                   string
 	}{
-		{"job cancel --all", leftOut, "region", exitDone, "left out region ams; --fleet"},
-		{"job redrive --all", leftOut, "region", exitDone, "left out region ams; --fleet"},
-		{"job list", leftOut, "region", exitDone, "left out region ams; --fleet"},
+		{"job cancel --all", leftOut, "", exitDone, "left out region ams; --fleet"},
+		{"job redrive --all", leftOut, "", exitDone, "left out region ams; --fleet"},
+		{"job list", leftOut, "", exitDone, "left out region ams; --fleet"},
+		{"job cancel --user ada", leftOut, "fleet", exitDone, "0 jobs cancelled"},
 		{"job cancel --all --local", leftOut, "node", exitDone, "0 jobs cancelled"},
 		{"job cancel --all --fleet", lost, "fleet", exitFailed, "region ams were skipped"},
 		{"job list --fleet", lost, "fleet", exitFailed, "region ams were skipped"},

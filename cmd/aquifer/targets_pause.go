@@ -96,7 +96,8 @@ func reportFleetChange(p *process, remote *client.Client, list client.TargetList
 	}
 	if silent := printable(list.RegionsIn("unknown")); silent != "" {
 		return errors.Join(fmt.Errorf("not confirmed by every node of %s; the other regions have the change; "+
-			"to confirm that those nodes have got it, repeat the command once they are back", silent), checkConfirmed(remote, list))
+			"to confirm that those nodes have got it, repeat the command once they are back", silent),
+			checkConfirmed(remote, list))
 	}
 	return nil
 }

@@ -46,6 +46,7 @@ func TestPauseAndResumeReportTheRegionsThatTheyReach(t *testing.T) {
 		{"resume gpu", "", ams, false, "still paused in region ams"},
 	} {
 		list := client.TargetList{Targets: []client.Target{}, Backends: []client.BackendState{gpu}, OtherRegions: c.others, Scope: c.scope}
+		list.Warnings = list.RegionWarnings(strings.HasPrefix(c.command, "pause")) // as the node does
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { httpjson.Write(w, http.StatusOK, list) }))
 		got := invoke("", strings.Fields("targets "+c.command+" --server "+server.URL)...)
 		server.Close()

@@ -68,7 +68,9 @@ func (h *handler) writeChange(w http.ResponseWriter, r *http.Request, page fleet
 
 // guardedFilterOf reads the filter of a cancellation or a deletion from the query string, and confines it to the user
 // of a user token.
-func guardedFilterOf(r *http.Request, parse func(url.Values, string) (fleetjobs.Filter, error)) (fleetjobs.Filter, error) {
+func guardedFilterOf(
+	r *http.Request, parse func(url.Values, string) (fleetjobs.Filter, error),
+) (fleetjobs.Filter, error) {
 	if n, _ := io.ReadFull(r.Body, make([]byte, 1)); n > 0 {
 		return fleetjobs.Filter{}, fault.New(fault.Invalid,
 			"the filter must be in the query string, such as ?user_id=alice, and the body must be empty")

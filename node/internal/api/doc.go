@@ -1,8 +1,8 @@
 // Package api implements the node's HTTP API. It is the only package that maps a fault to an HTTP status.
 //
 // A handler parses a request, makes a typed call and prints the result. Submissions go to intake, and requests about
-// stored jobs to fleetjobs, which decides which nodes to ask and what an absent one means. No handler calls another, and
-// the package stores nothing. A handler holds no concurrency slot, lock or queue position while it waits for a slow
+// stored jobs to fleetjobs, which decides which nodes to ask and what an absent one means. No handler calls another,
+// and the package stores nothing. A handler holds no concurrency slot, lock or queue position while it waits for a slow
 // client.
 //
 //	POST /jobs                        submit a job: 201, or 200 for a duplicate idempotency key

@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/wire/batchwire"
 	"github.com/aquifer-fleet/aquifer/internal/wire/sdkerror"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/events"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/openapi"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
@@ -60,6 +61,8 @@ type (
 	cancelPage struct {
 		Cancelled      []string `json:"cancelled"`
 		WebhooksQueued int      `json:"webhooks_queued,omitzero"`
+		OperationID    string   `json:"operation_id,omitzero"`
+		MayStillRun    bool     `json:"may_still_run,omitzero"`
 		fleetjobs.PageEnd
 	}
 	redrivePage struct {
@@ -78,8 +81,9 @@ func TestOpenAPIDescribesEveryField(t *testing.T) {
 	for name, bodies := range map[string][]any{
 		"Error": {errorBody{}, alreadyFinished{}, notDirectBody{}, regionUnknown{}}, "SDKError": {sdkerror.Body{}},
 		"Receipt": {fleetjobs.Receipt{}}, "BatchResult": {batchResult{}}, "RedrivePage": {redrivePage{}}, "Redelivery": {webhookChange{}},
-		"RedeliveryPage": {redeliveryPage{}},
-		"Job":            {fleetjobs.Detail{}}, "JobPage": {fleetjobs.Page{}}, "CancelPage": {cancelPage{}}, "TargetList": {targetList{}, targetReport{}}, "Limits": {limits{}},
+		"RedeliveryPage": {redeliveryPage{}}, "DeletedJob": {deletedJob{}}, "UserDeletion": {client.UserDeletion{}},
+		"OperationPage": {operationPage{}}, "Withdrawal": {client.Withdrawal{}},
+		"Job": {fleetjobs.Detail{}}, "JobPage": {fleetjobs.Page{}}, "CancelPage": {cancelPage{}}, "TargetList": {targetList{}, targetReport{}}, "Limits": {limits{}},
 		"PoolList": {apiwire.PoolList{}}, "Registration": {apiwire.Registration{}}, "MembershipChange": {membershipChange{}},
 		"Health": {Health{}}, "Cluster": {cluster.Status{}}, "DrainHealth": {drain.View{}},
 		"Readiness": {readiness{}}, "Stats": {statsReport{}}, "StatsHistory": {statsSamples{}},

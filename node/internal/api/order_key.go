@@ -15,7 +15,8 @@ func orderKeyHeader(h http.Header) string {
 func checkOrderRoute(r *http.Request, q *job.Request) error {
 	if q.Ordered() && r.URL.Path != "/jobs" {
 		return fault.New(fault.Invalid,
-			"order_key is not available at %s, whose request may bypass the queue or leave the region; use POST /jobs", r.URL.Path)
+			"order_key is not available at %s, whose request may bypass the queue or leave the region; use POST /jobs",
+			r.URL.Path)
 	}
 	return nil
 }

@@ -63,7 +63,8 @@ func (h *handler) streamHere(
 		return http.StatusOK
 	}
 	js := jobStream{
-		handler: h, live: live, source: events.Follow(live, h.Delivery.Of(s.Job).Apply(s), lastID), tracker: newQueueTracker(s),
+		handler: h, live: live, source: events.Follow(live, h.Delivery.Of(s.Job).Apply(s), lastID),
+		tracker:  newQueueTracker(s),
 		replayed: s.State.Phase().Ended(), observe: observe, stored: s,
 	}
 	return js.serve(w, r)

@@ -113,7 +113,8 @@ func (h *handler) runHop(w http.ResponseWriter, r *http.Request, route *routing.
 func (h *handler) hopError(w http.ResponseWriter, r *http.Request, route *routing.Route, got routes.Result, err error) int {
 	if fault.Is(err, fault.NotFound) { // the sender recognizes this code, as it does a backend's
 		h.markHop(w.Header(), route, true)
-		return writeJSON(w, http.StatusNotFound, sdkerror.New(sdkerror.Detail{Code: "model_not_found", Message: apiwire.AsFault(err).Detail}))
+		detail := sdkerror.Detail{Code: "model_not_found", Message: apiwire.AsFault(err).Detail}
+		return writeJSON(w, http.StatusNotFound, sdkerror.New(detail))
 	}
 	maybeExecuted := !got.NotExecuted(err)
 	h.markHop(w.Header(), route, maybeExecuted)

@@ -208,21 +208,22 @@ func TestDeletionRemovesAllCopiesInACluster(t *testing.T) {
 	})
 }
 
-func TestDeletionNamesTheMembersThatItHasNotReached(t *testing.T) {
+func TestDeletionNamesTheMembersThatItHasNotReachedAndHoldsAtTheirReturn(t *testing.T) {
 	fixture.RunWithEachProvider(t, 3, func(t *testing.T, r *fixture.Cluster) {
 		_, ids := finishInCluster(r)
 		time.Sleep(10 * time.Second)
 		r.Nodes[2].Kill(nodetest.ProcessDeath)
 		time.Sleep(2 * time.Minute)
-		deleteAt(r.Stage, "/jobs/"+ids[0]).Want(t, 503, "node-2")
-		for range 2 { // the second finds no job
+		deleteAt(r.Stage, "/jobs/"+ids[0]).Want(t, 200, "operation_id")
+		deleteAt(r.Stage, "/jobs/"+ids[0]).Want(t, 503, "node-2") // for all that this node knows, that one has it unfinished
+		for range 2 {                                             // the second finds no job
 			if got := deleteMatching(r.Stage, "all=true"); len(got.Skipped) != 1 || got.Skipped[0].ID != "node-2" {
 				t.Errorf("got %+v", got)
 			}
 		}
 		r.Nodes[2].Start()
 		time.Sleep(time.Minute)
-		if got := deleteMatching(r.Stage, "all=true"); len(got.Deleted) == 0 || got.Skipped != nil {
+		if got := deleteMatching(r.Stage, "all=true"); len(got.Deleted) > 0 || got.Skipped != nil {
 			t.Errorf("got %+v", got)
 		}
 		wantDeleted(r.Stage, ids...)

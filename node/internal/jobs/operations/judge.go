@@ -74,7 +74,8 @@ func (op *entry) selects(s job.Snapshot) bool {
 	return op.filter == nil || (op.filter.StoreQuery().Matches(s) && op.filter.Matches(s))
 }
 
-// asOf returns a job as it was at a time, in Unix ms. A webhook that is pending now counts as pending since the job's end.
+// asOf returns a job as it was at a time, in Unix ms. A webhook that is pending now counts as pending since the job's
+// end.
 func asOf(s job.Snapshot, at int64) job.Snapshot {
 	if !s.State.Phase().Ended() || s.State.EndedAt >= at {
 		attempts := slices.DeleteFunc(slices.Clone(s.State.Attempts), func(a job.Attempt) bool {

@@ -1,10 +1,10 @@
 // Package operations applies cancellations and deletions at the nodes that they could not reach.
 //
 // A request that misses a node is stored in the replicated table, with its filter and its time. Every node then keeps
-// one rule: it neither starts a job that a stored operation has cancelled, nor sends a webhook that one has dropped, nor
-// shows a job that one has deleted. The rule is a function of the operations and the job (judge.go), so it holds however
-// the job got here: on a disk that has returned, by a takeover or by a handoff. The sweep (sweep.go) makes the store
-// match it, and is safe to repeat.
+// one rule: it neither starts a job that a stored operation has cancelled, nor sends a webhook that one has dropped,
+// nor shows a job that one has deleted. The rule is a function of the operations and the job (judge.go), so it holds
+// however the job got here: on a disk that has returned, by a takeover or by a handoff. The sweep (sweep.go) makes the
+// store match it, and is safe to repeat.
 //
 // An operation judges a job as it was at the operation's time, and spares later ones. It has that time on the clock of
 // each node, because a job has the time of the node that accepted it.

@@ -195,8 +195,8 @@ func (s *Service) List(ctx context.Context) (all []Listed) {
 	return all
 }
 
-// Withdraw ends an operation, but undoes nothing. It returns the nodes and regions that may still apply it, because they
-// may have it and lack the withdrawal. A repeat has the same result. The errors are faults.
+// Withdraw ends an operation, but undoes nothing. It returns the nodes and regions that may still apply it, because
+// they may have it and lack the withdrawal. A repeat has the same result. The errors are faults.
 func (s *Service) Withdraw(ctx context.Context, id string) (missing []string, _ error) {
 	s.cfg.Table.Await(ctx)
 	r, found := s.cfg.Table.Get(operationKind, id)

@@ -214,9 +214,11 @@ func (s *Service) endWork(ctx context.Context, now job.Snapshot, e effect) error
 	return nil
 }
 
-// isSettled reports whether a change has left nothing to repeat: it has worked, or the work has ended or moved meanwhile.
+// isSettled reports whether a change has left nothing to repeat: it has worked, or the work has ended or moved
+// meanwhile.
 func isSettled(err error) bool {
-	return err == nil || errors.Is(err, store.ErrNotFound) || fault.Is(err, fault.NotFound) || fault.Is(err, fault.Conflict)
+	gone := errors.Is(err, store.ErrNotFound) || fault.Is(err, fault.NotFound)
+	return err == nil || gone || fault.Is(err, fault.Conflict)
 }
 
 // finish records that an operation is applied, with a receipt if another node or a later process needs one.

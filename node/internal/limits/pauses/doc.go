@@ -1,7 +1,7 @@
 // Package pauses holds the backends, routes and hosts that an operator has paused, and the limits of hosts, for a whole cluster.
 //
-// Each command is a record in the replicated table (records.go), which stores it and takes it to the other nodes. A node
-// applies the records of backends to its pools at once, and those of hosts to their overrides (follow.go). While
+// Each command is a record in the replicated table (records.go), which stores it and takes it to the other nodes. A
+// node applies the records of backends to its pools at once, and those of hosts to their overrides (follow.go). While
 // something is paused, it asks its members and the other regions each second what they still send to it.
 //
 // # Nodes that do not confirm

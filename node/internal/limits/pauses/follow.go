@@ -135,9 +135,9 @@ func (s *Service) AwaitJoin(ctx context.Context) {
 	}
 }
 
-// Holds reports whether a host's jobs must wait, because the node may have missed its pause or its limit. Calls of routes
-// wait only for the first exchange, so that a site outlasts the loss of its other nodes. Holds takes no lock of the
-// Service, so a queue may call it. s may be nil.
+// Holds reports whether a host's jobs must wait, because the node may have missed its pause or its limit. Calls of
+// routes wait only for the first exchange, so that a site outlasts the loss of its other nodes. Holds takes no lock of
+// the Service, so a queue may call it. s may be nil.
 func (s *Service) Holds(host string) bool {
 	if s == nil {
 		return false

@@ -115,7 +115,8 @@ func (s *Service) outdated(host string, paused, fleet bool) bool {
 	return rs.pausedHere(host) != paused
 }
 
-// share sends the other regions a request about hosts. It returns their responses, and all regions that should have responded.
+// share sends the other regions a request about hosts. It returns their responses, and all regions that should have
+// responded.
 func (s *Service) share(ctx context.Context, request regionMessage) (responses map[string]regionMessage, regions []string) {
 	return askEachRegion(ctx, s, func(ctx context.Context, region string) (regionMessage, error) {
 		return s.link.region(ctx, region, request)

@@ -37,7 +37,8 @@ func (name limitName) record(v limitValue, at int64) fleetstate.Record {
 	if name.Scope == fanout.Node {
 		return limitKind.record(fanout.Node, name, v, at)
 	}
-	return limitKind.record(fanout.Fleet, name, v, at) // the other regions keep a region's limits through the loss of its disks
+	// The other regions keep a region's limits through the loss of its disks.
+	return limitKind.record(fanout.Fleet, name, v, at)
 }
 
 // limitOf returns the command that this node follows for a host, or zero values. The wider scope wins a tie, because a

@@ -63,7 +63,8 @@ func sendAfterTable[M any](ctx context.Context, s *Service, to peer, path string
 	return exchange.Send(ctx, s.via(to), to.id, path, request)
 }
 
-// fetchFromMembers gets the records of another region's command, which a load balancer may have given to another member.
+// fetchFromMembers gets the records of another region's command, which a load balancer may have given to another
+// member.
 func (s *Service) fetchFromMembers(ctx context.Context) {
 	if s.cfg.Peers == nil {
 		return

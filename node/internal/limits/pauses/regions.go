@@ -96,7 +96,9 @@ func askEachRegion[R any](ctx context.Context, s *Service, ask func(context.Cont
 		return nil, nil
 	}
 	// A region needs time for an exchange between its members, and to probe the silent ones.
-	result, _ := fanout.Ask(ctx, s.cfg.Fanout, fanout.Request[R]{Scope: fanout.Fleet, Timeout: reportTimeout + probeTimeout, Region: ask})
+	result, _ := fanout.Ask(ctx, s.cfg.Fanout, fanout.Request[R]{
+		Scope: fanout.Fleet, Timeout: reportTimeout + probeTimeout, Region: ask,
+	})
 	regions := slices.Collect(maps.Keys(result.Regions))
 	for _, m := range result.Missing {
 		regions = append(regions, cmp.Or(m.Region, "(undiscovered)"))

@@ -14,9 +14,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// A custom store without store.KeyValues cannot hold the table, so it gets a copy of each of this package's records. The
-// copy is the name of an override: OverridePrefix and the record in base64. Releases up to v0.13.0 kept their records in
-// such names with any store (former.go).
+// A custom store without store.KeyValues cannot hold the table, so it gets a copy of each of this package's records.
+// The copy is the name of an override: OverridePrefix and the record in base64. Releases up to v0.13.0 kept their
+// records in such names with any store (former.go).
 
 // OverridePrefix starts the name of an override that holds a record. No host has such a name.
 const OverridePrefix = "backend@"

@@ -107,7 +107,8 @@ func (b *BridgeV0130) askMember(ctx context.Context, id string) (reportV0130, er
 }
 
 func (b *BridgeV0130) askRegion(ctx context.Context, name string, request regionMessage) (regionMessage, error) {
-	response, err := exchange.Send(ctx, b.s.cfg.Regions, name, regionPathV0130, regionMessageV0130{request, b.export(fanout.Fleet)})
+	response, err := exchange.Send(ctx, b.s.cfg.Regions, name, regionPathV0130,
+		regionMessageV0130{request, b.export(fanout.Fleet)})
 	b.merge(response.Records)
 	return response.regionMessage, err
 }

@@ -48,8 +48,8 @@ func (u User) isAtOtherHost(j *job.Job) bool {
 	return j.Request.ToSession() && !u.includesHost(j.Request.Session().Host)
 }
 
-// Covers reports whether a thing is old enough to be deleted. For a job it gets the job's ID and CreatedAt. For anything
-// else it gets the zero ID and a time in Unix ms, and must then also hold for all earlier times.
+// Covers reports whether a thing is old enough to be deleted. For a job it gets the job's ID and CreatedAt. For
+// anything else it gets the zero ID and a time in Unix ms, and must then also hold for all earlier times.
 type Covers func(id job.ID, createdAt int64) bool
 
 // Everything is the Covers of a deletion that happens now. It depends on no clock.

@@ -77,7 +77,8 @@ type drain struct {
 	finished *membership.FinishedJobs // tracks the copies at the destination
 }
 
-// drainLoop empties the node for as long as its region is drained. It also stores the origins, because both may wait for the disk.
+// drainLoop empties the node for as long as its region is drained. It also stores the origins, because both may wait
+// for the disk.
 func (s *Service) drainLoop(ctx context.Context) {
 	var d drain
 	defer s.setHandingOff(false)

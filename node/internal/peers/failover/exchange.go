@@ -133,7 +133,8 @@ func (s *Service) respondingNodes() []redirect.Node {
 	return slices.Concat(slices.Collect(maps.Values(s.Router.Responding()))...)
 }
 
-// exchange exchanges the records and statuses with all nodes that respond. It returns the other regions that it has reached.
+// exchange exchanges the records and statuses with all nodes that respond. It returns the other regions that it has
+// reached.
 func (s *Service) exchange(ctx context.Context) (reached map[string]bool) {
 	reached, own := make(map[string]bool), s.status()
 	var asking sync.WaitGroup
@@ -162,7 +163,8 @@ type peer struct {
 	protocol protocol.Version
 }
 
-// exchangeWith does not leave the records to the table's own rounds, because jobs may move only once each node has them.
+// exchangeWith does not leave the records to the table's own rounds, because jobs may move only once each node has
+// them.
 func (s *Service) exchangeWith(ctx context.Context, p peer, own status) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()

@@ -139,7 +139,8 @@ func (rs *Records) refresh(changed []fleetstate.Record) {
 		var m move
 		_ = cbor.Unmarshal(command.Value, &m) // it may not have arrived yet
 		next[c.Key] = record{
-			Drained: m.Drained, All: m.All, Taken: m.Taken, To: m.To, Done: m.Done, CommandAt: command.Time, ChangedAt: m.ChangedAt,
+			Drained: m.Drained, All: m.All, Taken: m.Taken, To: m.To, Done: m.Done,
+			CommandAt: command.Time, ChangedAt: m.ChangedAt,
 			TakenAt: takeover.Time, DroppedFor: dropped.Time, learnedAt: time.Now(),
 		}
 	}

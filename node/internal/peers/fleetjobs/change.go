@@ -142,7 +142,9 @@ func (s *Service) atStart(cursor string) map[string]string {
 }
 
 // applyInRegions has each of some regions change the page at its cursor.
-func (s *Service) applyInRegions(ctx context.Context, c change, cursors map[string]string) fanout.Result[regionOutcome] {
+func (s *Service) applyInRegions(
+	ctx context.Context, c change, cursors map[string]string,
+) fanout.Result[regionOutcome] {
 	ask := func(ctx context.Context, region string) (regionOutcome, error) {
 		cursor, ok := cursors[region]
 		switch {

@@ -21,8 +21,8 @@ func (f Filter) selectsKeptKeys() bool {
 	return f.conditions == conditions{} && f.query.Status == "" && f.query.Target == "" && f.query.Webhook == ""
 }
 
-// freeKeptKeys frees the keys in a store, which may be nil, that a deletion covers and whose jobs pass a test. It returns
-// the jobs whose keys it has freed by ID.
+// freeKeptKeys frees the keys in a store, which may be nil, that a deletion covers and whose jobs pass a test. It
+// returns the jobs whose keys it has freed by ID.
 func freeKeptKeys(ctx context.Context, keys KeptKeys, q Deletion, covers func(job.ID) bool) ([]job.ID, error) {
 	if keys == nil {
 		return nil, nil

@@ -98,8 +98,8 @@ func (f Filter) request(action operations.Action) operations.Request {
 	}
 }
 
-// StoreIfAway handles the error of a client's request that cancels one job, or drops its webhook. If the job may be at a
-// node that is away, it stores the request and adds that to the error.
+// StoreIfAway handles the error of a client's request that cancels one job, or drops its webhook. If the job may be at
+// a node that is away, it stores the request and adds that to the error.
 func (s *Service) StoreIfAway(ctx context.Context, from Origin, r operations.Request, err error) error {
 	if s.cfg.Operations == nil || from.Peer || !is(err, fault.Unavailable) {
 		return err
@@ -153,7 +153,9 @@ func (c Changes) Delete(ctx context.Context, jobs map[job.ID]job.Key) error {
 }
 
 // FreeKeys implements operations.Changes.
-func (c Changes) FreeKeys(ctx context.Context, r operations.Request, f operations.Filter, covers func(job.ID) bool) error {
+func (c Changes) FreeKeys(
+	ctx context.Context, r operations.Request, f operations.Filter, covers func(job.ID) bool,
+) error {
 	q := Deletion{User: r.User}
 	if filter, byFilter := f.(Filter); byFilter {
 		q.AllKeptKeys = filter.selectsKeptKeys()

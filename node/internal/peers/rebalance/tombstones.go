@@ -31,7 +31,9 @@ const (
 
 func tombstone(id job.ID, expiresAt int64) fleetstate.Record {
 	expiresAt = max(expiresAt, 1) // 0 would never expire
-	return fleetstate.Record{Kind: tombstoneKind, Key: id.String(), Scope: fanout.Fleet, Time: expiresAt, Expires: expiresAt}
+	return fleetstate.Record{
+		Kind: tombstoneKind, Key: id.String(), Scope: fanout.Fleet, Time: expiresAt, Expires: expiresAt,
+	}
 }
 
 func convertFormer(p store.Pair) ([]fleetstate.Record, error) {
@@ -44,8 +46,8 @@ func convertFormer(p store.Pair) ([]fleetstate.Record, error) {
 	return []fleetstate.Record{tombstone(id, expiresAt)}, nil
 }
 
-// Tombstones keeps deleted jobs from returning with the disk of an absent node, in any region. It is safe for concurrent
-// use. Its exported fields are set before Load.
+// Tombstones keeps deleted jobs from returning with the disk of an absent node, in any region. It is safe for
+// concurrent use. Its exported fields are set before Load.
 type Tombstones struct {
 	Table *fleetstate.Table
 	Store store.Store
@@ -84,8 +86,8 @@ func (t *Tombstones) check(ids []job.ID) {
 	chans.Notify(t.arrived)
 }
 
-// Delete implements store.Deleter for clients. It leaves a tombstone for each job that may have a copy. A full disk does
-// not prevent the deletion, which frees space.
+// Delete implements store.Deleter for clients. It leaves a tombstone for each job that may have a copy. A full disk
+// does not prevent the deletion, which frees space.
 func (t *Tombstones) Delete(ctx context.Context, ids []job.ID) error {
 	var tombstones []fleetstate.Record
 	for _, id := range ids {

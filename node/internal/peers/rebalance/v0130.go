@@ -16,7 +16,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// TombstonesPathV0130 is the route at which v0.13.0 sends and receives tombstones, as a list of the pairs that it stores.
+// TombstonesPathV0130 is the route at which v0.13.0 sends and receives tombstones, as a list of the pairs that it
+// stores.
 const TombstonesPathV0130 = "/internal/cluster/tombstones"
 
 // BridgeV0130 exchanges tombstones with the members that run v0.13.0. That release has none from other regions.

@@ -2,8 +2,8 @@
 //
 // A node revokes only a user whose token it has had, because a token that it lacks may be new. It stores its users, and so notices a
 // token that was removed while it was down. A revocation covers the work accepted until then: an API token may still act for the user.
-// The members of a cluster reload one after another and forward work meanwhile, so they share the latest time, through the
-// replicated table. A node that still has a token of the user ignores that record.
+// The members of a cluster reload one after another and forward work meanwhile, so they share the latest time, through
+// the replicated table. A node that still has a token of the user ignores that record.
 //
 // Revocations stay in their region. Another region may have other token files, and one name may stand for another user
 // there. If that user has no token of their own, nothing would keep the record from cancelling their work.
@@ -29,7 +29,8 @@ const (
 	// revokedKind has a record for each revoked user, with the time of the revocation and a revokedUser. Its
 	// key is a hash of the user, because a store cannot purge its keys.
 	revokedKind fleetstate.Kind = "revocation"
-	// usersKind is the one record, without a key, of the users whose tokens this node has. Its value is the argument of SetUsers.
+	// usersKind is the one record, without a key, of the users whose tokens this node has. Its value is the argument of
+	// SetUsers.
 	usersKind fleetstate.Kind = "token users"
 	// formerKey is the pair in which releases up to v0.13.0 have stored the records as CBOR.
 	formerKey = "revocations"
@@ -211,7 +212,9 @@ func (l *List) Run(ctx context.Context, cancelCalls func(ctx context.Context, us
 func (l *List) snapshot() records {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.revoked, func(_ string, r record) bool { return time.Since(time.UnixMilli(r.RevokedAt)) > retention })
+	maps.DeleteFunc(l.revoked, func(_ string, r record) bool {
+		return time.Since(time.UnixMilli(r.RevokedAt)) > retention
+	})
 	all := maps.Clone(l.revoked)
 	for user := range l.users {
 		all[user] = l.recordOf(user)

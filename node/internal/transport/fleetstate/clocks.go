@@ -11,8 +11,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
 
-// Each response has the responder's time, and what that node has measured of other clocks. A node thus has an offset for
-// every node of the fleet, also for one that is away. The offset is the value nearest to zero that the round trip
+// Each response has the responder's time, and what that node has measured of other clocks. A node thus has an offset
+// for every node of the fleet, also for one that is away. The offset is the value nearest to zero that the round trip
 // allows, so it is exactly zero between synchronized clocks.
 
 const (
@@ -126,8 +126,8 @@ func (t *Table) Clocks(at time.Time) map[NodeName]time.Time {
 	return times
 }
 
-// Now returns the time on the fleet's fastest clock. Versions get this time, so the later of two wins even if its writer
-// has a slow clock and has not seen the other.
+// Now returns the time on the fleet's fastest clock. Versions get this time, so the later of two wins even if its
+// writer has a slow clock and has not seen the other.
 func (t *Table) Now() time.Time {
 	now := t.now()
 	var lead time.Duration

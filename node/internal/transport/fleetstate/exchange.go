@@ -280,7 +280,8 @@ type lastExchange struct {
 	at     time.Time
 }
 
-// keepExchanged exchanges with each peer that lacks a version, and with the others once in idleInterval, until ctx ends.
+// keepExchanged exchanges with each peer that lacks a version, and with the others once in idleInterval, until ctx
+// ends.
 func (t *Table) keepExchanged(ctx context.Context, peers exchange.Peers, peerOf func(id string) peer) {
 	rounds := exchange.Rounds[lastExchange]{Peers: peers, Enabled: func() bool { return true }}
 	rounds.Update = func(ctx context.Context, id string, last *lastExchange) {

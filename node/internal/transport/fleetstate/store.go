@@ -192,7 +192,10 @@ func (t *Table) keepSaved(ctx context.Context) {
 			t.prune()
 		case <-t.changed:
 		}
-		for t.save(ctx, saveTimeout) != nil && ctxtime.Sleep(ctx, time.Second) { //nolint:revive // the node reports a failing disk
+		for range ctxtime.Rounds(ctx, time.Second) {
+			if t.save(ctx, saveTimeout) == nil { // the node reports a failing disk
+				break
+			}
 		}
 	}
 }

@@ -5,8 +5,9 @@
 // does not read values, so a node stores and passes on the kinds of a later release too.
 //
 // Each process numbers the versions that it writes, as one log for each scope. A node's version vector has the highest
-// number that it has seen of each log, and an exchange carries the two vectors and what lies between them (exchange.go).
-// Its cost thus depends on the changes and the writers, not on the size of the table. That needs two invariants:
+// number that it has seen of each log, and an exchange carries the two vectors and what lies between them
+// (exchange.go). Its cost thus depends on the changes and the writers, not on the size of the table. That needs two
+// invariants:
 //
 //   - A node applies the versions of a log in order, and leaves out only those that were replaced or have expired.
 //   - It stores them in the same order (store.go), so the stored records alone give its vector after a restart. A new
@@ -158,8 +159,8 @@ func Open(ctx context.Context, c Config) (*Table, error) {
 // Self returns the name of this node.
 func (t *Table) Self() NodeName { return t.cfg.Self }
 
-// Put writes new versions, which win over those that the node has. Each gets the latest of its own Time, Now, and a time
-// just after the version that it replaces. They are in effect at once, and Run stores and sends them.
+// Put writes new versions, which win over those that the node has. Each gets the latest of its own Time, Now, and a
+// time just after the version that it replaces. They are in effect at once, and Run stores and sends them.
 func (t *Table) Put(records ...Record) {
 	now := t.Now().UnixMilli()
 	t.change(func() (changed []Record) {
