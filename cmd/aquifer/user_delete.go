@@ -39,7 +39,7 @@ func (c *userCommand) delete(p *process, node *client.Client) error {
 	case done.OperationID == "":
 		return fail(exitTryLater, "the deletion is not stored, and the user's jobs may still run there; repeat the command")
 	}
-	return fail(exitTryLater, "the user's jobs may still run there until then")
+	return fail(exitFailed, "the user's jobs may still run there until then")
 }
 
 func printRemoved(w io.Writer, n client.UserCounts) error {

@@ -195,10 +195,11 @@ func (w *Worker) beginAndSend(ctx context.Context, run *jobRun, answer *Answer) 
 		maySend = w.acquireMember(run, run, nil)
 		defer w.releaseMember(run) // also after a panic
 	}
+	cancelled := w.Cancelled != nil && w.Cancelled(run, run.Snapshot) // first, because it may wait
 	switch {
 	case run.reason() != "":
 		return w.cancelUnsent(ctx, run, run.reason())
-	case w.Revoked != nil && w.Revoked(run.Job), w.Cancelled != nil && w.Cancelled(run, run.Snapshot):
+	case cancelled, w.Revoked != nil && w.Revoked(run.Job):
 		return w.cancelUnsent(ctx, run, job.ReasonCancelled)
 	case run.Job.Expired(time.Now()): // the deadline passed while the store was slow
 		return w.expire(ctx, run)

@@ -55,8 +55,15 @@ func TestReturningRegionEndsHerBatchAndCountsItWithoutHerName(t *testing.T) {
 		s.Node.Kill(nodetest.ProcessDeath)
 		storeDeletion(s.T, g.Nodes["ord"])
 		time.Sleep(time.Minute)
+		sent := len(s.Target.Requests())
 		s.Node.Start()
+		s.Node.Disk.Stick(true) // so that the deletion takes time
+		time.Sleep(time.Second)
+		s.Node.Disk.Stick(false)
 		time.Sleep(11 * time.Minute)
+		if since := len(s.Target.Requests()) - sent; since != 2 {
+			s.T.Errorf("the node has sent %d requests after its return, want Bob's 2", since)
+		}
 		batches, _ := ada.List("/batches")
 		if wantHoldings(s, "ada", nothing); len(batches) > 0 || fixture.CountRequests("/late/ada", s.Target) > 0 {
 			s.T.Errorf("Ada has the batches %v, or her delayed job has run", batches)

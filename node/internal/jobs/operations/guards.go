@@ -17,10 +17,14 @@ const sweepWait = 2 * time.Second
 
 // Cancels reports whether a job that is about to start must be cancelled instead.
 func (s *Service) Cancels(ctx context.Context, now job.Snapshot) bool {
-	if now.Job.Request.Web {
+	switch {
+	case now.Job.Request.Web:
 		return false // it has come to this node, and its client is waiting
+	case now.Job.Request.BatchLine != nil:
+		s.Await(ctx) // the line may be later than a deletion of its user, whose sweep ends the batch
+	default:
+		s.cfg.Table.Await(ctx)
 	}
-	s.cfg.Table.Await(ctx)
 	return s.effectOn(now).cancelledAt != 0
 }
 
