@@ -87,7 +87,9 @@ func (w *apiWiring) build(context.Context) error {
 		c.DeleteAnswers = func(deleted map[job.ID]bool) { c.Via.Answers().Delete(deleted) }
 	}
 	w.register(feature{Name: "stored operations", Run: func(ctx context.Context) error {
-		return c.Operations.Run(ctx, fleetjobs.Changes{Deps: c.Deps})
+		changes := fleetjobs.Changes{Deps: c.Deps}
+		changes.Deps.Cancel = w.jobs.canceller.Cancel // not its duplicate on another node, which may be a later job
+		return c.Operations.Run(ctx, changes)
 	}})
 	w.routes = append(api.Routes(c), openapi.Route())
 	for _, f := range w.features {

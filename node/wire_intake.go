@@ -83,8 +83,8 @@ func (w *intakeWiring) newIntake(meter *inbound.Meter) *intake.Intake {
 		Store: w.storage.store, Calls: w.jobs.queue, Deliveries: w.jobs.webhooks, Admission: w.jobs.admission, Draining: w.draining.Load,
 		Wake: w.jobs.scheduler.Wake, Delayer: w.jobs.delayer, Delayed: w.jobs.delayed, Record: w.storage.store.Record, FindOnPeers: w.addKeyLookup(),
 		AdmitJob: w.storage.admitJob, QueuedTTL: w.cfg.QueuedTTL(), Strict: w.cfg.IdempotencyStrict,
-		Sync: w.storage.store.Sync,
-		IDs:  job.IDs{Tag: w.cfg.nodeTag(), Rand: w.deps.Rand},
+		Sync: w.storage.store.Sync, Repeated: w.peers.operations.Repeated,
+		IDs: job.IDs{Tag: w.cfg.nodeTag(), Rand: w.deps.Rand},
 		// The target's header decides whether tenants share one queue. Without it the setting decides, and a client can opt out.
 		Shared: func(target string, isolate bool) bool {
 			shared := w.cfg.Pacing.AccountQueue == "off" && !isolate

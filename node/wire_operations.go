@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
@@ -25,7 +26,7 @@ import (
 func (w *peerWiring) addOperations(context.Context) error {
 	history := w.cfg.history()
 	longestWait := job.MaxDelayMS*time.Millisecond + w.cfg.QueuedTTL()
-	w.operations = operations.New(operations.Config{
+	c := operations.Config{
 		Self: w.state.Self(), Table: w.state, Peers: &w.fanout, Absentees: missedNodes{w},
 		Jobs: w.jobs.records, Users: erasure.Stored{Local: &w.erasure}, Logger: w.deps.Logger,
 		HasTombstone: func(id job.ID) bool { return w.tombstones != nil && w.tombstones.Deleted(id) },
@@ -33,7 +34,12 @@ func (w *peerWiring) addOperations(context.Context) error {
 		ParseFilter: func(params url.Values) (operations.Filter, error) {
 			return fleetjobs.ParseFilter(params, fleetjobs.MaxLimit, fanout.Node)
 		},
-	})
+		Orphan: w.orphan,
+	}
+	if w.storage.replicator != nil {
+		c.Copies = w.storage.replicator
+	}
+	w.operations = operations.New(c)
 	w.jobs.runner.Worker.Cancelled, w.jobs.hookRunner.Drops = w.operations.Cancels, w.operations.DropsWebhook
 	w.register(feature{Name: "operations", Configure: w.configureOperations})
 	if w.taker.Copies != nil {
@@ -116,7 +122,41 @@ func (m missedNodes) isStopped(ctx context.Context, e census.Entry) bool {
 	case e.Stopped && !slices.Contains(t.Members.PeerIDs(), e.ID):
 		return true
 	}
-	return t.Refuses(ctx, e.ID)
+	if !t.Refuses(ctx, e.ID) {
+		return false
+	}
+	// A firewall may refuse the connection too. The other signs of life end within seconds of a crash.
+	ctx, cancel := context.WithTimeout(ctx, lifeSignWait)
+	defer cancel()
+	for range ctxtime.Rounds(ctx, lifeSignWait/50) {
+		if e.Stopped || !m.showsLife(e.ID) {
+			return true
+		}
+	}
+	return false
+}
+
+// lifeSignWait is how long a request waits for gossip or Valkey to miss a member whose port refuses connections.
+const lifeSignWait = 5 * time.Second
+
+// showsLife reports whether a member renews its lease or, without replication, is in a list that would drop it.
+func (m missedNodes) showsLife(id string) bool {
+	listed := slices.Contains(m.w.otherMembers().PeerIDs(), id)
+	provider, copies := m.w.cfg.Cluster.Provider, m.w.storage.replicator
+	switch {
+	case provider == providerGossip && listed:
+		return true
+	case copies != nil:
+		return !copies.Lapsed(id)
+	}
+	return provider == providerValkey && listed
+}
+
+func (m missedNodes) Foreign() map[job.NodeTag]int64 {
+	if m.w.failover == nil {
+		return nil // no job moves between regions
+	}
+	return m.w.failover.Foreign()
 }
 
 func (m missedNodes) Released(node fleetstate.NodeName) bool {

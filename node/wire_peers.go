@@ -236,7 +236,7 @@ func (w *peerWiring) startReplication(ctx context.Context) error {
 	node := replication.Node{
 		Take: w.takeOver, Room: w.taker.Room, Release: w.taker.Lines.Release, Left: w.taker.Lines.Left,
 		Withdraw: w.withdraw, Scheduler: w.jobs.scheduler, Draining: w.draining.Load,
-		Interrupted: w.telemetry.calls.Interrupted, Imported: w.operations.Arrived,
+		Interrupted: w.telemetry.calls.Interrupted, Imported: w.operations.Arrived, Restore: w.operations.Restore,
 	}
 	if w.cluster != nil {
 		node.Owner, node.Peers, node.Announce = w.cluster.OwnerOfJob, w.cluster, w.keys.Announce

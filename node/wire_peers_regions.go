@@ -241,15 +241,22 @@ func (w *peerWiring) lacks(route, pool string) string {
 }
 
 func (w *peerWiring) configureFailover(c *api.Config) {
-	if c.Failover = w.failover; w.storage.replicator == nil {
-		return
+	c.Failover = w.failover
+	if w.storage.replicator != nil {
+		c.Orphan = w.orphan
 	}
-	c.Orphan = func(ctx context.Context, id job.ID) (job.Snapshot, bool) {
-		if s, ok := w.storage.replicator.Orphan(ctx, id); ok {
-			return s, true
-		}
-		return w.failover.Orphan(ctx, id)
+}
+
+// orphan returns a job from its copy, in this region or a silent one, while no running node has the job.
+func (w *peerWiring) orphan(ctx context.Context, id job.ID) (s job.Snapshot, found bool) {
+	if w.storage.replicator == nil {
+		return s, false
 	}
+	s, found = w.storage.replicator.Orphan(ctx, id)
+	if found || w.failover == nil {
+		return s, found
+	}
+	return w.failover.Orphan(ctx, id)
 }
 
 // addRegionReach is addReach with the other regions as peers. A member of a cluster serves their checks as it does its peers'.

@@ -2,10 +2,8 @@ package node
 
 import (
 	"context"
-	"slices"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 )
@@ -17,7 +15,6 @@ func (w *peerWiring) openState(ctx context.Context) (err error) {
 		Self: fleetstate.NodeName{ID: w.cfg.memberID()}, Store: w.storage.pairs, Logger: w.deps.Logger,
 		Sync:     w.storage.local.Sync,
 		Unlisted: func() bool { return w.storage.replicator != nil && len(w.storage.replicator.Strangers()) > 0 },
-		HadPeers: w.hadPeers,
 		Released: func() { w.jobs.queue.Reconfigure(nil) },
 	}
 	if w.cfg.Cluster.Enabled {
@@ -36,13 +33,6 @@ func (w *peerWiring) openState(ctx context.Context) (err error) {
 	}
 	w.register(f)
 	return nil
-}
-
-// hadPeers reports whether another node has ever reported. The first node of a new cluster has missed nothing.
-func (w *peerWiring) hadPeers() bool {
-	return slices.ContainsFunc(w.census.Entries(), func(e census.Entry) bool {
-		return e.At != 0 && (e.ID != w.census.ID || e.Region != w.census.Region)
-	})
 }
 
 func (w *peerWiring) diagnoseState(f *fleetwire.Findings) {

@@ -145,7 +145,7 @@ func responseLost(err error) bool {
 func (f nodeFlags) explainFilter(err error) error {
 	if skipped, ok := errors.AsType[*client.SkippedNodesError](err); ok {
 		if skipped.OperationID != "" {
-			return fail(exitFailed, "%s\nA node applies it as soon as it reaches the others. See aquifer operations.",
+			return fail(exitFailed, "%s\naquifer operations shows which nodes have yet to apply it.",
 				printable(skipped.Error()))
 		}
 		isRegion := func(name string) bool { return strings.HasPrefix(name, "region ") }

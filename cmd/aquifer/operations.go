@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"text/tabwriter"
@@ -27,7 +28,7 @@ func (c *operationListCommand) Run(p *process, node *client.Client) error {
 	for op, err := range node.Operations(context.Background()) {
 		switch {
 		case err != nil:
-			return cmp.Or(w.Flush(), c.explain(err)) // the operations before an error are valid
+			return cmp.Or(w.Flush(), c.explainNewRoute(err)) // the operations before an error are valid
 		case c.JSON:
 			if err := printJSON(p.stdout, op); err != nil {
 				return err
@@ -86,7 +87,7 @@ type withdrawCommand struct {
 func (c *withdrawCommand) Run(p *process, node *client.Client) error {
 	w, err := node.WithdrawOperation(context.Background(), string(c.ID))
 	if err != nil {
-		return c.explain(err)
+		return c.explainNewRoute(err)
 	}
 	if len(w.MissingNodes) > 0 {
 		fmt.Fprintf(p.stderr, "aquifer: warning: not confirmed by %s; a node that has the operation applies it "+
@@ -106,4 +107,12 @@ func (*withdrawCommand) examples() string {
 It undoes nothing: the jobs that are cancelled or deleted by now stay so. The exit code is 4 if the
 operation is unknown.
 `
+}
+
+// explainNewRoute is explain for a command whose route v0.13.0 lacks.
+func (f nodeFlags) explainNewRoute(err error) error {
+	if errors.Is(err, client.ErrForeign) {
+		return fail(exitUsage, "the server at %s is no Aquifer node, or runs v0.13.0, which lacks this command", f.shown())
+	}
+	return f.explain(err)
 }

@@ -17,10 +17,8 @@ func (c *userCommand) delete(p *process, node *client.Client) error {
 	switch {
 	case response != nil && response.Status == http.StatusConflict:
 		return fail(exitUsage, "%s\nName one with --host.", response.Fault.Detail)
-	case response != nil && response.Status == http.StatusNotFound:
-		return fail(exitUsage, "the node at %s runs v0.13.0, which cannot delete a user; use an upgraded node", c.shown())
 	case err != nil:
-		return c.explain(err)
+		return c.explainNewRoute(err)
 	case c.JSON:
 		err = printJSON(p.stdout, done)
 	default:

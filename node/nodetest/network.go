@@ -251,6 +251,8 @@ func (p *Process) dial(ctx context.Context, address string) (net.Conn, error) {
 		case p.frozen || p.suspended:
 		case path.Unreachable:
 			return nil, syscall.ENETUNREACH
+		case path.Refused:
+			return nil, syscall.ECONNREFUSED
 		case !path.Cut && !to.process.frozen && !n.cut[linkOf(p.machine, to)]:
 			return p.connect(to, port)
 		}

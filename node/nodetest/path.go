@@ -15,6 +15,8 @@ type Path struct {
 	Cut bool
 	// Unreachable resets the open connections, and fails dials with ENETUNREACH.
 	Unreachable bool
+	// Refused is Unreachable with ECONNREFUSED, like a firewall that rejects.
+	Refused bool
 }
 
 type direction struct{ client, server *Machine }
@@ -30,7 +32,7 @@ func (n *Network) SetPath(client, server *Machine, path Path) {
 	n.paths[d] = path
 	for c := range n.conns {
 		if c.direction() == d {
-			c.rst = c.rst || path.Unreachable
+			c.rst = c.rst || path.Unreachable || path.Refused
 			c.deliver()
 		}
 	}

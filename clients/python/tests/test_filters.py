@@ -67,7 +67,8 @@ def test_docstring_names_each_method_with_a_filter() -> None:
 
 
 def test_stored_cancellation_is_an_error_only_if_its_jobs_may_still_run() -> None:
-    page: dict[str, Any] = {"cancelled": [], "operation_id": "op1", "skipped_nodes": [{"node_id": "b", "error": "away"}]}
+    skipped = [{"node_id": "b", "error": "away"}]
+    page: dict[str, Any] = {"cancelled": [], "operation_id": "op1", "skipped_nodes": skipped}
     transport = httpx2.MockTransport(lambda _: httpx2.Response(200, json=page))
     with aquifer.Client("127.0.0.1:1", http_client=httpx2.Client(transport=transport)) as client:
         assert client.cancel_jobs(user_id="ada") == []

@@ -53,7 +53,7 @@ type regionUnknown struct {
 func (h *handler) notRouted(w http.ResponseWriter, r *http.Request, err error, unknownStatus int) int {
 	if e, ok := errors.AsType[*redirect.UnknownError](err); ok {
 		w.Header().Set("Retry-After", h.retryAfter(&fault.Error{}))
-		return writeJSON(w, unknownStatus, regionUnknown{e.Error(), e.Region})
+		return writeJSON(w, unknownStatus, regionUnknown{messageOf(err, e), e.Region})
 	}
 	if e, ok := errors.AsType[*redirect.ExhaustedError](err); ok {
 		return h.fail(w, r, &fault.Error{
@@ -64,4 +64,12 @@ func (h *handler) notRouted(w http.ResponseWriter, r *http.Request, err error, u
 		return h.notDirect(w, notDirectBody{Error: err.Error(), Reason: proxy.Degraded, Redirected: true})
 	}
 	return h.fail(w, r, fault.Wrap(fault.Unavailable, err, "the node cannot read or record the job's region"))
+}
+
+// messageOf returns the message of the fault in err, which may add to that of its cause.
+func messageOf(err, cause error) string {
+	if f, ok := errors.AsType[*fault.Error](err); ok {
+		return f.Detail
+	}
+	return cause.Error()
 }

@@ -335,3 +335,18 @@ func TestDeletionWorksOnAFullDisk(t *testing.T) {
 		wantHoldings(s, "ada", nothing)
 	})
 }
+
+func TestDeletionFailsPromptlyOnADiskThatTakesNoWrites(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		populate(s)
+		s.Node.Disk.Stick(true)
+		began := time.Now()
+		done, err := s.Node.Client().DeleteUser(t.Context(), "ada", "")
+		if took := time.Since(began); err != nil || !done.MayStillRun || took > time.Minute {
+			t.Errorf("after %v, got %+v, %v", took, done, err)
+		}
+		s.Node.Disk.Stick(false)
+		time.Sleep(11 * time.Minute)
+		wantHoldings(s, "ada", nothing)
+	}, fixture.LocalBatches)
+}

@@ -23,9 +23,7 @@ func (in *Intake) duplicate(ctx context.Context, r *job.Request, h store.Holder)
 		s, err = in.Copies.Get(ctx, h.ID)
 	}
 	if errors.Is(err, store.ErrNotFound) {
-		return Receipt{}, &fault.Error{
-			Kind: fault.Unavailable, Detail: "the job with this idempotent_key is being deleted", RetryAfter: time.Second,
-		}
+		return Receipt{}, beingDeleted()
 	}
 	if err != nil {
 		return Receipt{}, storeFault(err)
@@ -44,4 +42,25 @@ func (in *Intake) duplicate(ctx context.Context, r *job.Request, h store.Holder)
 		ID: h.ID, Status: s.State.Phase(), Duplicate: true, PayloadMismatch: mismatch, Inexact: inexact,
 		Cancelled: s.State.Cancelled(),
 	}, nil
+}
+
+func beingDeleted() error {
+	const detail = "the job with this idempotent_key is being deleted"
+	return &fault.Error{Kind: fault.Unavailable, Detail: detail, RetryAfter: time.Second}
+}
+
+// afterOperations corrects the receipt of a duplicate whose node has yet to apply a stored cancellation or deletion. A
+// client would otherwise wait for a job that never runs.
+func (in *Intake) afterOperations(ctx context.Context, r *job.Request, got Receipt) (Receipt, error) {
+	if in.Repeated == nil {
+		return got, nil
+	}
+	cancelled, deleted := in.Repeated(ctx, r, got.ID)
+	switch {
+	case deleted:
+		return Receipt{}, beingDeleted()
+	case cancelled:
+		got.Status, got.Cancelled = job.Failed, true
+	}
+	return got, nil
 }

@@ -108,6 +108,8 @@ type Config struct {
 	// Region is the shared idempotency store, which knows the keys of other nodes. If it is nil, only this node's keys are
 	// checked.
 	Region Region
+	// Repeated reports what stored operations have done to the job that has a request's key. It may be nil.
+	Repeated func(ctx context.Context, r *job.Request, id job.ID) (cancelled, deleted bool)
 	// Copies is nil unless Store replicates its jobs.
 	Copies Copies
 	// FindOnPeers returns the job that has a request's key on another cluster member, or nil. Its errors are faults, which may
@@ -211,10 +213,15 @@ type Receipt struct {
 // Draining, Overloaded, Mismatch (strict mode and a different payload, or Check) or Unavailable (the store cannot write now, or
 // it is unknown whether another node has the key).
 func (in *Intake) Submit(ctx context.Context, s Submission) (Receipt, error) {
+	submit := in.submit
 	if s.Durability == store.Replicated {
-		return in.submitReplicated(ctx, s)
+		submit = in.submitReplicated
 	}
-	return in.submit(ctx, s)
+	got, err := submit(ctx, s)
+	if err != nil || !got.Duplicate {
+		return got, err
+	}
+	return in.afterOperations(ctx, s.Request, got)
 }
 
 func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {

@@ -95,6 +95,28 @@ func (s *Service) Show(copied job.Snapshot) (job.Snapshot, bool) {
 	return e.applyTo(copied), !e.deleted && !s.cfg.HasTombstone(copied.Job.ID)
 }
 
+// Repeated reports what the operations have done to the job that has the idempotency key of a request.
+func (s *Service) Repeated(ctx context.Context, r *job.Request, id job.ID) (cancelled, deleted bool) {
+	s.cfg.Table.Await(ctx)
+	ops := s.index.covering(&job.Job{ID: id, CreatedAt: id.Time().UnixMilli(), Request: *r})
+	if len(ops) == 0 {
+		return false, false
+	}
+	now, err := s.cfg.Jobs.Get(ctx, id)
+	found := err == nil
+	if !found {
+		now, found = s.cfg.Orphan(ctx, id)
+	}
+	if !found { // only a user's deletion does not depend on the job's state
+		now.Job = &job.Job{Request: *r}
+		return false, slices.ContainsFunc(ops, func(op *entry) bool {
+			return op.Request.Action == DeleteUser && s.cfg.Users.Covers(op.Request, now)
+		})
+	}
+	e := s.effectOn(now)
+	return e.applyTo(now).State.Cancelled(), e.deleted
+}
+
 // hides reports whether a job is deleted, although the store may still have it.
 func (s *Service) hides(now job.Snapshot) bool {
 	return s.effectOn(now).deleted || s.cfg.HasTombstone(now.Job.ID)

@@ -14,7 +14,7 @@ type entry struct {
 	order  int64  // the record's time, which orders operations whatever their writers' clocks
 	filter Filter // nil unless the request has one
 	cutoff *cutoff
-	// tags has the nodes whose jobs it covers here. It is nil if it covers all.
+	// tags has the nodes of its region if it is limited to another region than this node's, and is otherwise nil.
 	tags map[job.NodeTag]bool
 }
 
@@ -65,13 +65,34 @@ func (op *entry) covers(j *job.Job) bool {
 	r := op.Request
 	return (r.User == "" || r.User == j.Request.UserID) &&
 		(r.Job.IsZero() || r.Job == j.ID) &&
-		(op.tags == nil || op.tags[j.ID.NodeTag()]) &&
+		op.coversOrigin(j) &&
 		(r.Job == j.ID || op.cutoff.CoversJob(j.ID, j.CreatedAt)) &&
 		time.Now().UnixMilli() < op.Expires
 }
 
+// coversOrigin reports whether a job was in an operation's region at its time, or was accepted there.
+func (op *entry) coversOrigin(j *job.Job) bool {
+	tag := j.ID.NodeTag()
+	if op.tags != nil {
+		return op.tags[tag]
+	}
+	movedBefore, isForeign := op.Foreign[tag]
+	return !isForeign || j.CreatedAt < movedBefore
+}
+
+// selects reports whether a job matches the filter, whose times are nearest to the clock of the operation's writer.
 func (op *entry) selects(s job.Snapshot) bool {
-	return op.filter == nil || (op.filter.StoreQuery().Matches(s) && op.filter.Matches(s))
+	if op.filter == nil {
+		return true
+	}
+	if lag := op.At - op.cutoff.on(s.Job.ID.NodeTag()); lag != 0 {
+		s.Job = new(*s.Job)
+		s.Job.CreatedAt += lag
+		if s.State.EndedAt != 0 {
+			s.State.EndedAt += lag
+		}
+	}
+	return op.filter.StoreQuery().Matches(s) && op.filter.Matches(s)
 }
 
 // asOf returns a job as it was at a time, in Unix ms. A webhook that is pending now counts as pending since the job's

@@ -69,6 +69,8 @@ type Operation struct {
 	Missed    []fleetstate.NodeName `cbor:"6,keyasint"`
 	Expires   int64                 `cbor:"7,keyasint"`
 	Withdrawn bool                  `cbor:"8,keyasint,omitempty"`
+	// Foreign is Absentees.Foreign for OnlyRegion. It spares the jobs that other regions send to this one later.
+	Foreign map[job.NodeTag]int64 `cbor:"9,keyasint,omitempty"`
 }
 
 type nodeTime struct {

@@ -61,6 +61,7 @@ type allStopped struct{}
 func (allStopped) Nodes(name string) []fleetstate.NodeName { return []fleetstate.NodeName{{ID: name}} }
 func (allStopped) Stopped(context.Context, string) bool    { return true }
 func (allStopped) Emptied(Request) []string                { return nil }
+func (allStopped) Foreign() map[job.NodeTag]int64          { return nil }
 func (allStopped) Released(fleetstate.NodeName) bool       { return false }
 
 func (n *node) Get(_ context.Context, id job.ID) (job.Snapshot, error) {
@@ -276,5 +277,23 @@ func TestOperationBeyondALimitIsNotStoredAndSaysSo(t *testing.T) {
 		if o := storeOne(cancelAda); o.ID == "" || len(n.Service.List(t.Context())) != 1 {
 			t.Errorf("after the expiry, got %+v", o)
 		}
+	})
+}
+
+// since selects the jobs that were accepted from a time on.
+type since int64
+
+func (since) StoreQuery() store.Query { return store.Query{} }
+
+func (f since) Matches(s job.Snapshot) bool { return s.Job.CreatedAt >= int64(f) }
+
+func TestTimesOfAFilterAreThoseOfItsWriter(t *testing.T) {
+	play(t, func(_ *testing.T, n *node) {
+		lastMinute := since(time.Now().Add(-time.Minute).UnixMilli())
+		n.cfg.ParseFilter = func(url.Values) (Filter, error) { return lastMinute, nil }
+		skews := map[string]time.Duration{"ord/writer": 0, "ord/slow": -5 * time.Minute}
+		n.receive(Request{Action: Cancel, Filter: "since=1"}, "ord", skews)
+		n.wantCancelled(true, jobOf("slow", -5*time.Minute-time.Second), "a job of the last minute")
+		n.wantCancelled(false, jobOf("slow", -7*time.Minute), "an earlier job")
 	})
 }

@@ -41,17 +41,23 @@ type Absentees interface {
 	// Emptied returns the silent nodes and regions that a request does not ask, because their work has moved, although
 	// they may return with jobs that it covers.
 	Emptied(r Request) []string
+	// Foreign returns the nodes of other regions, each with the time in Unix ms before which its jobs may have moved to
+	// this region by now, or 0.
+	Foreign() map[job.NodeTag]int64
 	// Released reports whether a node will not return, because its store was inherited or given up.
 	Released(node fleetstate.NodeName) bool
 }
 
 // Config configures a Service.
 type Config struct {
-	Self        fleetstate.NodeName
-	Table       *fleetstate.Table
-	Peers       *fanout.Peers
-	Absentees   Absentees
-	Jobs        Jobs
+	Self      fleetstate.NodeName
+	Table     *fleetstate.Table
+	Peers     *fanout.Peers
+	Absentees Absentees
+	Jobs      Jobs
+	// Copies is nil without replication. Orphan returns a job that has only its copy.
+	Copies      Copies
+	Orphan      func(ctx context.Context, id job.ID) (job.Snapshot, bool)
 	Users       Users
 	ParseFilter ParseFilter
 	// HasTombstone reports whether another node has deleted its copy of a job.

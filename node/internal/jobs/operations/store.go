@@ -32,7 +32,7 @@ const repeatTime = time.Minute
 
 // Outcome is what became of a request that has missed some nodes.
 type Outcome struct {
-	// ID is that of the stored operation. It is empty if none was needed, or the table has no room for it.
+	// ID is that of the stored operation. It is empty if none was needed, or no node could store it.
 	ID string
 	// Stopped has the missed nodes and regions that are known to be stopped.
 	Stopped map[string]bool
@@ -58,11 +58,15 @@ func (s *Service) Store(ctx context.Context, r Request, began time.Time, missed 
 	o := Outcome{ID: s.put(r, at, awaited)}
 	var probing sync.WaitGroup
 	probing.Go(func() { o.Stopped = s.stopped(ctx, missed) })
+	probing.Go(func() { s.writeCopy(ctx, o.ID) })
 	lacking, err := s.cfg.Table.Confirmed(ctx, fanout.Fleet, s.cfg.Peers)
 	probing.Wait()
+	if err != nil && len(lacking) >= len(s.cfg.Peers.LeftOut(fanout.Node)) {
+		o.ID = "" // it is in effect, but on no disk
+	}
 	switch {
 	case len(missed) == 0:
-	case o.ID == "" || err != nil:
+	case o.ID == "":
 		o.MayStillRun = true
 	default:
 		o.MayStillRun = s.mayRunWithout(ctx, missed, fanout.Names(lacking), o.Stopped)
@@ -142,6 +146,9 @@ func (s *Service) put(r Request, at time.Time, missed []string) string {
 		ID: hex.EncodeToString(id[:]), Request: r, Region: s.cfg.Self.Region,
 		At: at.UnixMilli(), Expires: at.Add(s.cfg.Retention).UnixMilli(),
 	}
+	if r.OnlyRegion {
+		op.Foreign = s.cfg.Absentees.Foreign()
+	}
 	for node, t := range s.cfg.Table.Clocks(at) {
 		op.Clocks = append(op.Clocks, nodeTime{node, t.UnixMilli()})
 	}
@@ -207,6 +214,7 @@ func (s *Service) Withdraw(ctx context.Context, id string) (missing []string, _ 
 	if !op.Withdrawn {
 		s.cfg.Table.Put(Operation{ID: id, Expires: op.Expires, Withdrawn: true}.record())
 	}
+	s.writeCopy(ctx, id)
 	lacking, err := s.cfg.Table.Confirmed(ctx, fanout.Fleet, s.cfg.Peers)
 	return fanout.Names(lacking), err
 }

@@ -123,6 +123,7 @@ func (s *Service) applyToMatches(ctx context.Context, op *entry) (failure error)
 	if op.filter != nil {
 		q = op.filter.StoreQuery()
 		q.Hints.MinStatus, q.Hints.MaxStatus = 0, 0 // a job may have had another response since
+		q.Hints.Since, q.Hints.Until = 0, 0         // its times may be on another clock
 	}
 	q.Limit, q.Before = pageSize, op.cutoff.firstLaterID()
 	for !q.Before.IsZero() && s.index.get(op.ID) != nil {

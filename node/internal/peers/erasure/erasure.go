@@ -23,6 +23,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
@@ -40,6 +41,8 @@ const (
 	// retryPause lets a job or a transcript finish its move before the next pass.
 	retryPause = time.Second
 	maxPasses  = 3
+	// A pass checks its disk once in stuckCheckInterval, and gives it stuckTimeout for a sync.
+	stuckCheckInterval, stuckTimeout = 2 * time.Second, 5 * time.Second
 )
 
 // Service deletes users. It is safe for concurrent use.
@@ -234,10 +237,8 @@ func (s *Service) serveHere(ctx context.Context, q round) (got round) {
 	var err error
 	switch {
 	case q.Erases:
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), passTimeout)
-		defer cancel()
 		restoring := s.Restoring()
-		got.Removed, err = s.Local.Erase(ctx, user, Everything)
+		got.Removed, err = s.eraseHere(context.WithoutCancel(ctx), user)
 		if restoring {
 			err = errors.New("it has yet to restore its jobs from Valkey")
 		}
@@ -250,6 +251,33 @@ func (s *Service) serveHere(ctx context.Context, q round) (got round) {
 		got.Failed = s.failure(err)
 	}
 	return got
+}
+
+var errDiskStuck = errors.New("its disk takes no writes, because it is full or has failed")
+
+// eraseHere makes a pass at this node. A cancellation waits until the disk takes its write, so eraseHere returns without
+// the pass once that seems stuck.
+func (s *Service) eraseHere(ctx context.Context, user User) (Removed, error) {
+	var removed Removed
+	var err error
+	done := chans.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, passTimeout)
+		defer cancel()
+		removed, err = s.Local.Erase(ctx, user, Everything)
+	})
+	for {
+		select {
+		case <-done:
+			return removed, err
+		case <-time.After(stuckCheckInterval):
+		}
+		syncing, cancel := context.WithTimeout(ctx, stuckTimeout)
+		stuck := s.Local.Jobs.Sync(syncing) != nil
+		cancel()
+		if stuck {
+			return Removed{}, errDiskStuck
+		}
+	}
 }
 
 func (s *Service) failure(err error) []miss {

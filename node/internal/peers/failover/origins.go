@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -126,4 +127,26 @@ func (s *Service) Tags(other string) (ours, theirs map[job.NodeTag]bool) {
 		return region == s.Region || region != other && r.vacated() && r.To == s.Region
 	})
 	return ours, known.tagsOf(func(region string) bool { return region == other })
+}
+
+// Foreign returns the tags of the other regions' nodes. Each has the time in Unix ms before which that region's jobs may
+// have moved to this one, or 0.
+func (s *Service) Foreign() map[job.NodeTag]int64 {
+	foreign, known := make(map[job.NodeTag]int64), s.Records.origins.merge(origins{})
+	for name := range known.Nodes {
+		region, id, _ := strings.Cut(name, membership.RegionSeparator)
+		var movedBefore int64
+		r := s.Records.of(region)
+		switch {
+		case s.Records.Successor(region) == s.Region:
+			movedBefore = math.MaxInt64
+		case r.To == s.Region: // it has returned since
+			movedBefore = r.ChangedAt
+		}
+		foreign[job.TagOf(id)] = movedBefore
+	}
+	for tag := range known.tagsOf(func(region string) bool { return region == s.Region }) {
+		delete(foreign, tag)
+	}
+	return foreign
 }

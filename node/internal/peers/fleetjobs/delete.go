@@ -27,7 +27,7 @@ func (s *Service) DeleteJob(ctx context.Context, id job.ID, user string) (operat
 	if why, kept := got.Kept[id]; kept {
 		return "", fault.New(fault.Conflict, "%s", why)
 	}
-	if _, ok := s.orphan(ctx, id); ok {
+	if s.hasUnadoptedCopy(ctx, id) {
 		got.Skipped = s.withAbsentHolders(got.Skipped)
 		if len(got.Skipped) == 0 {
 			return "", fault.New(fault.Unavailable,
@@ -46,6 +46,14 @@ func (s *Service) DeleteJob(ctx context.Context, id job.ID, user string) (operat
 		return "", withOperation(mayRemain(id, got.Skipped), o.ID)
 	}
 	return "", cmp.Or(s.checkAbsent(ctx, id), notFound())
+}
+
+// hasUnadoptedCopy is orphan without the operations and tombstones that hide a copy, which other nodes may yet lack.
+func (s *Service) hasUnadoptedCopy(ctx context.Context, id job.ID) (found bool) {
+	if s.cfg.Orphan != nil {
+		_, found = s.cfg.Orphan(ctx, id)
+	}
+	return found
 }
 
 func mayRemain(id job.ID, skipped []SkippedNode) error {

@@ -99,6 +99,9 @@ func (r *Replicator) adoptInbox(ctx context.Context) error {
 	if !r.hasReadable(r.cfg.NodeID, r.lease.view.Load().inbox) {
 		return nil
 	}
+	if err := r.restore(ctx); err != nil {
+		return err
+	}
 	before, began := r.adopted.Load(), time.Now()
 	silent := make(map[string]bool)
 	err := r.eachPage(ctx, r.cfg.NodeID, func(page []jobCopy) error { return r.adoptPage(ctx, page, silent) })
@@ -106,6 +109,13 @@ func (r *Replicator) adoptInbox(ctx context.Context) error {
 		r.cfg.Logger.Info("adopted jobs from their copies", "jobs", n, "took", time.Since(began).String())
 	}
 	return err
+}
+
+func (r *Replicator) restore(ctx context.Context) error {
+	if r.node.Restore == nil {
+		return nil
+	}
+	return r.node.Restore(ctx)
 }
 
 // adoptPage stores the copies that the local store lacks, and then moves those that it has from the inbox to the held set. It

@@ -89,6 +89,8 @@ type Node struct {
 	Announce func(ctx context.Context, jobs []store.Handed)
 	// Interrupted gets the adopted jobs whose attempt was in flight.
 	Interrupted recovery.Reporter
+	// Restore is called at the start and before each adoption, which fails with it. It may be nil.
+	Restore func(ctx context.Context) error
 	// Imported is called for each finished job that was stored from its copy. It may be nil.
 	Imported func(*job.Job)
 	// Deleted reports whether a client has deleted a job while another node held its copy. It may be nil.
@@ -184,6 +186,7 @@ func (r *Replicator) Start(ctx context.Context, node Node) error {
 	if err == nil {
 		limited, cancel := context.WithTimeout(ctx, startWait)
 		defer cancel()
+		r.logFailure(ctx, r.restore(limited))
 		// The comparison finds the taken jobs even if Valkey has lost their list.
 		compared = r.copyUnfinished(limited) == nil
 		err = r.dropTaken(ctx, false)

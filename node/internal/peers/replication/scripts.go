@@ -34,6 +34,7 @@ func newScript(body string) script {
 //	usage:DAY     hash        the version of each writer of usage; usage:DAY:WRITER holds its rows
 //	failover      hash        node ID to its process's token and its policy for other regions
 //	users:NODE    string      the node's revocation.List
+//	operations    sorted set  the record of a stored operation or of its withdrawal, scored by its expiry
 //
 // A Valkey that is out of memory rejects only the first write of a script. isFull uses that write as a probe, and then makes one
 // that is always allowed. Leases, outcomes and takeovers therefore work on a full Valkey, and only new copies are refused.
@@ -295,6 +296,8 @@ type scripts struct {
 
 	owners, usageVersions, readUsage, writeUsage, staleUsage, replaceUsage, readUsers, writeUsers script
 
+	readOperations, writeOperation script
+
 	policy, holders, export, importCopies, exported, left, unadopted script
 }
 
@@ -307,6 +310,7 @@ func newScripts() scripts {
 		readUsage: newScript(readUsageScript), writeUsage: newScript(writeUsageScript),
 		staleUsage: newScript(staleUsageScript), replaceUsage: newScript(replaceUsageScript),
 		readUsers: newScript(readUsersScript), writeUsers: newScript(writeUsersScript), ordered: newScript(orderedScript),
+		readOperations: newScript(readOperationsScript), writeOperation: newScript(writeOperationScript),
 		due: newScript(dueScript), pick: newScript(pickScript), policy: newScript(policyScript), holders: newScript(holdersScript),
 		export: newScript(exportScript), importCopies: newScript(importScript), exported: newScript(exportedScript), left: newScript(leftScript),
 		cleared: newScript(clearedScript), original: newScript(originalScript), unadopted: newScript(unadoptedScript),

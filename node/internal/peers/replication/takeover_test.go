@@ -3,6 +3,8 @@ package replication_test
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -241,7 +243,7 @@ func TestHeirAppliesTheCancellationThatWasStoredForADeadNode(t *testing.T) {
 	nodes := w.startCluster([]string{"a", "b"}, nil)
 	a, b := nodes["a"], nodes["b"]
 	a.pause()
-	ids := a.submitOwned(3)
+	ids := slices.Collect(maps.Values(a.submitOwned(3)))
 	a.die()
 	if err := b.cancelAll(client.ScopeRegion); err != nil {
 		t.Fatal(err)
@@ -249,8 +251,36 @@ func TestHeirAppliesTheCancellationThatWasStoredForADeadNode(t *testing.T) {
 	if j, err := b.Get(t.Context(), ids[0]); err != nil || j.Reason != job.ReasonCancelled {
 		t.Errorf("the copy is shown as %+v: %v", j, err)
 	}
+	b.stop()
+	b.dir = t.TempDir() // only Valkey has the operation now
+	b.run()
 	w.until("a is taken over", func() bool { _, err := b.TakeOver(t.Context(), "a"); return err == nil })
 	w.until("the jobs are cancelled", func() bool { return b.count(client.Query{Reason: job.ReasonCancelled}) == 3 })
+}
+
+func TestRepeatOfADeletedJobWaitsForItsNodeAndThenRuns(t *testing.T) {
+	w := newWorld(t)
+	nodes := w.startCluster([]string{"a", "b"}, nil)
+	a, b := nodes["a"], nodes["b"]
+	a.pause()
+	first, err := a.Get(t.Context(), slices.Collect(maps.Values(a.submitOwned(1)))[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.die()
+	if _, err := b.DeleteUser(t.Context(), first.UserID, ""); err != nil {
+		t.Fatal(err)
+	}
+	repeat := func() bool {
+		got, err := b.Submit(t.Context(), w.job(first.UserID, first.IdempotentKey))
+		if got.JobID == first.JobID {
+			t.Fatalf("the repeat has got the deleted job: %+v", got)
+		}
+		return err == nil
+	}
+	repeat()
+	w.until("a is taken over", func() bool { _, err := b.TakeOver(t.Context(), "a"); return err == nil })
+	w.until("the repeat is accepted", repeat)
 }
 
 func TestNodeIsNotMissingRightAfterItsTakeover(t *testing.T) {

@@ -15,6 +15,8 @@ const (
 	firstWait = time.Second
 	// unlistedWait is how long it waits for running nodes that it cannot join.
 	unlistedWait = 30 * time.Second
+	// aloneFor is as long as the census remembers an absent node.
+	aloneFor     = 24 * time.Hour
 	pollInterval = 10 * time.Millisecond
 	// memberInterval is how often a node that has started alone looks for members.
 	memberInterval = time.Second
@@ -38,6 +40,7 @@ const (
 // catchUp is the state of a node's start.
 type catchUp struct {
 	startedAt time.Time
+	hadPeers  bool          // an earlier process has reached one
 	first     chan struct{} // closed after the first exchange
 	hurry     chan struct{} // capacity 1; wakes awaitMembers
 	// uninformed is set until the node has asked the members. awaitsUnlisted is set while it waits for ForUnlisted.
@@ -89,10 +92,12 @@ func (t *Table) Await(ctx context.Context) {
 	}
 }
 
-// MayLack reports whether the node knows of other nodes, and has reached none since its start.
+// MayLack reports whether the node has had peers, and has reached none since its start. After aloneFor, they count as
+// gone for good.
 func (t *Table) MayLack() bool {
-	alone := t.cfg.Members == nil && t.cfg.Regions == nil
-	return !alone && chans.Poll(t.catchUp.first) && !t.catchUp.reachedAny.Load() && t.cfg.HadPeers()
+	c := &t.catchUp
+	standalone := t.cfg.Members == nil && t.cfg.Regions == nil
+	return c.hadPeers && !standalone && chans.Poll(c.first) && !c.reachedAny.Load() && time.Since(c.startedAt) < aloneFor
 }
 
 // firstExchange gets the records that the node has missed: from the members, or else from the other regions. firstWait

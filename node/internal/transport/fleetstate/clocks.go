@@ -96,6 +96,7 @@ func (t *Table) loadClocks() {
 	if r, ok := t.Get(clocksKind, ""); ok {
 		_ = cbor.Unmarshal(r.Value, &stored) // the next exchanges replace an unreadable value
 	}
+	t.catchUp.hadPeers = len(stored) > 0
 	t.clocks.latest = make(map[NodeName]clock)
 	t.clocks.add(stored, NodeName{})
 }

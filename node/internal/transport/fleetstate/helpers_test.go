@@ -93,7 +93,7 @@ func newFleet(t *testing.T, skew map[string]time.Duration, names ...string) *fle
 func (f *fleet) start(name string) *Table {
 	table, err := Open(f.t.Context(), Config{
 		Self: NodeName{name[:1], name}, Store: f.disks[name], Members: link{f, name, false}, Regions: link{f, name, true},
-		Unlisted: func() bool { return false }, HadPeers: func() bool { return true }, Released: func() {},
+		Unlisted: func() bool { return false }, Released: func() {},
 		Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {

@@ -82,8 +82,6 @@ type Config struct {
 	Regions Regions
 	// Unlisted reports whether nodes run that the member list lacks, as those of a cluster that this node cannot join.
 	Unlisted func() bool
-	// HadPeers reports whether the node knows of any other node, present or not.
-	HadPeers func() bool
 	// Released is called when Wait may have become shorter.
 	Released func()
 	Logger   *slog.Logger

@@ -3,6 +3,7 @@ package regions_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -143,5 +144,54 @@ func TestFilterWithAUserCoversTheFleetByDefault(t *testing.T) {
 		if w.finishAs(job.Failed, id); listed != 1 {
 			t.Errorf("the list has the job %d times", listed)
 		}
+	})
+}
+
+func TestOperationOfARegionSparesTheJobsThatADrainBringsLater(t *testing.T) {
+	run(t, 2, func(t *testing.T, w *world) {
+		finished := w.submit(w.ams[0], "finished")
+		w.finish(finished)
+		waiting := w.submit(w.ams[0], "waiting", func(s *client.Submission) { s.DelayMS = 100_000 })
+		w.iad[1].Kill(nodetest.ProcessDeath)
+		all := client.Query{All: true}
+		for range w.iad[0].Client().CancelMatching(t.Context(), all) { //nolint:revive // it has no job to yield
+		}
+		for range w.iad[0].Client().DeleteMatching(t.Context(), all) { //nolint:revive // likewise
+		}
+		w.iad[1].Start()
+		time.Sleep(10 * time.Second)
+		w.retire()
+		w.finish(finished, waiting)
+	})
+}
+
+func TestOperationOfARegionCoversTheJobsThatADrainHasBrought(t *testing.T) {
+	run(t, 2, func(t *testing.T, w *world) {
+		var ids []string
+		for i := range 8 { // so that each node of iad gets some
+			ids = append(ids, w.submit(w.ams[0], fmt.Sprint(i), func(s *client.Submission) { s.DelayMS = 100_000 }))
+		}
+		w.retire()
+		w.iad[1].Kill(nodetest.ProcessDeath)
+		cancelled := 0
+		for range w.iad[0].Client().CancelMatching(t.Context(), client.Query{All: true}) {
+			cancelled++
+		}
+		w.iad[1].Start()
+		if w.finishAs(job.Failed, ids...); cancelled == len(ids) {
+			t.Error("the absent node had no job")
+		}
+	})
+}
+
+func TestCancellationOfAJobInAnAbsentRegionSaysThatItIsStored(t *testing.T) {
+	run(t, 1, func(t *testing.T, w *world) {
+		id := w.submit(w.ams[0], "ada", delayed)
+		w.ams[0].Kill(nodetest.ProcessDeath)
+		if _, err := w.ord[0].Client().Cancel(t.Context(), id); !strings.Contains(fmt.Sprint(err), "is stored as operation") {
+			t.Errorf("got %v", err)
+		}
+		w.ams[0].Start()
+		w.finishAs(job.Failed, id)
 	})
 }

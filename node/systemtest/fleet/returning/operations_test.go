@@ -182,9 +182,14 @@ func TestReturningNodeReplaysOperationsInOrder(t *testing.T) {
 		w.wantResponse(w.b, "DELETE /jobs?user_id="+w.user, 200, `"stopped":true`)
 		w.a.Start()
 		for range 2 {
+			for _, id := range []string{finished, cancelled} {
+				if j, err := w.a.Client().Get(t.Context(), id); err == nil {
+					t.Errorf("the node shows %+v at its start", j)
+				}
+			}
+			w.wantPaths("finished", "unfinished")
 			w.wantResponse(w.a, "GET /jobs/"+finished, 404, "")
 			w.wantResponse(w.a, "GET /jobs/"+cancelled, 404, "")
-			w.wantPaths("finished", "unfinished")
 			w.result(w.a, unfinished) // it has ended after the deletion
 			w.a.Kill(nodetest.ProcessDeath)
 			w.start(w.a)
@@ -225,7 +230,6 @@ func TestNodeThatReturnsAloneSaysThatItMayLackOperations(t *testing.T) {
 	run(t, "static", func(_ *testing.T, w *world) {
 		w.submit(w.a, "due", "", 10*time.Second)
 		w.submit(w.a, "not-due", "", 10*time.Minute)
-		time.Sleep(time.Second)
 		w.a.Kill(nodetest.ProcessDeath)
 		w.cancelAll(client.Query{})
 		w.b.Stop()
@@ -253,5 +257,31 @@ func TestExpiredJobsDoNotReturnAfterTheirOperationHasExpired(t *testing.T) {
 		w.wantResponse(w.b, "GET /operations", 200, `{"operations":[]}`)
 		w.wantResponse(w.b, "GET /jobs/"+finished, 404, "")
 		w.wantPaths("finished")
+	})
+}
+
+func TestStoredCancellationSparesALaterJobWithTheSameKey(t *testing.T) {
+	run(t, "gossip", func(t *testing.T, w *world) {
+		first := w.submit(w.a, "k", "", time.Minute)
+		w.a.Kill(nodetest.ProcessDeath)
+		w.cancelAll(client.Query{})
+		second := w.submit(w.b, "k", "", time.Minute)
+		w.start(w.a)
+		w.result(w.b, second)
+		if w.wantPaths("k"); first == second {
+			t.Error("the repeat has found the job of the absent node")
+		}
+	})
+}
+
+func TestMemberBehindARejectingFirewallIsNotKnownToBeStopped(t *testing.T) {
+	run(t, "gossip", func(t *testing.T, w *world) {
+		w.submit(w.a, "k", "", time.Hour)
+		w.Net.SetPath(w.b.Machine, w.a.Machine, nodetest.Path{Refused: true})
+		if _, operation, err := w.cancelAll(client.Query{}); err == nil || operation == "" {
+			t.Errorf("stored as %q: %v", operation, err)
+		}
+		w.Net.SetPath(w.b.Machine, w.a.Machine, nodetest.Path{})
+		w.wantPaths()
 	})
 }

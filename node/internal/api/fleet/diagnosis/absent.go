@@ -35,7 +35,7 @@ func (d *diagnosis) checkAbsent(a Absent) {
 	fields := fleetwire.Notice{Kind: "node", Subject: a.ID}
 	if a.MayHold(census.Work) && a.Copies == 0 && (!a.TakenOver || a.Uncopied > 0) {
 		fields.Command = "aquifer cluster forget " + display.ShellWord(a.ID)
-		forget = " Filters and drains fail without it. If its disk is gone, run `" + fields.Command + "`."
+		forget = " Lists, redrives and drains fail without it. If its disk is gone, run `" + fields.Command + "`."
 	}
 	if a.Listed {
 		unlist = " If it is gone for good, remove it from any AQUIFER_CLUSTER_MEMBERS that lists it."
