@@ -122,34 +122,28 @@ func (m missedNodes) isStopped(ctx context.Context, e census.Entry) bool {
 	case e.Stopped && !slices.Contains(t.Members.PeerIDs(), e.ID):
 		return true
 	}
-	if !t.Refuses(ctx, e.ID) {
-		return false
-	}
-	// A firewall may refuse the connection too. The other signs of life end within seconds of a crash.
-	ctx, cancel := context.WithTimeout(ctx, lifeSignWait)
-	defer cancel()
-	for range ctxtime.Rounds(ctx, lifeSignWait/50) {
-		if e.Stopped || !m.showsLife(e.ID) {
-			return true
-		}
-	}
-	return false
+	return t.Refuses(ctx, e.ID) && (e.Stopped || !m.showsLife(ctx, e.ID))
 }
 
-// lifeSignWait is how long a request waits for gossip or Valkey to miss a member whose port refuses connections.
-const lifeSignWait = 5 * time.Second
-
-// showsLife reports whether a member renews its lease or, without replication, is in a list that would drop it.
-func (m missedNodes) showsLife(id string) bool {
-	listed := slices.Contains(m.w.otherMembers().PeerIDs(), id)
+// showsLife reports whether a member runs although its port refuses connections, as behind a firewall that rejects
+// them.
+func (m missedNodes) showsLife(ctx context.Context, id string) bool {
 	provider, copies := m.w.cfg.Cluster.Provider, m.w.storage.replicator
 	switch {
-	case provider == providerGossip && listed:
-		return true
-	case copies != nil:
-		return !copies.Lapsed(id)
+	case provider == providerGossip:
+		return m.w.cluster.Gossips(id)
+	case copies == nil:
+		return provider == providerValkey && slices.Contains(m.w.cluster.PeerIDs(), id)
 	}
-	return provider == providerValkey && listed
+	// The lease of a node that has just crashed needs a few seconds to lapse.
+	ctx, cancel := context.WithTimeout(ctx, 2*copies.StaleAfter())
+	defer cancel()
+	for range ctxtime.Rounds(ctx, copies.StaleAfter()/20) {
+		if copies.Lapsed(id) {
+			return false
+		}
+	}
+	return true
 }
 
 func (m missedNodes) Foreign() map[job.NodeTag]int64 {

@@ -37,8 +37,8 @@ func (w *peerWiring) openState(ctx context.Context) (err error) {
 
 func (w *peerWiring) diagnoseState(f *fleetwire.Findings) {
 	if w.state.MayLack() {
-		f.Noticef("Node %s has reached no other node since its start. It may lack pauses, limits, cancellations and "+
-			"deletions until it does.", w.cfg.memberID())
+		f.Noticef("Node %s has reached no other node since its start. It may lack pauses, limits and stored "+
+			"operations until it does.", w.cfg.memberID())
 	}
 }
 

@@ -77,7 +77,9 @@ func (v *View) runSession(ctx context.Context, known map[netip.AddrPort]time.Tim
 	joinCtx, stop := context.WithCancel(ctx)
 	var joiner sync.WaitGroup
 	joiner.Go(func() { s.joinLoop(joinCtx) })
+	v.current.Store(s)
 	yielded := s.loop(ctx)
+	v.current.Store(nil)
 	stop()
 	s.leave(yielded)
 	joiner.Wait()

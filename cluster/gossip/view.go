@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -35,6 +36,7 @@ type View struct {
 	metrics metrics
 
 	running atomic.Bool
+	current atomic.Pointer[session] // nil between sessions
 	// wakeup makes the session broadcast this node's metadata.
 	wakeup chan struct{}
 
@@ -108,6 +110,22 @@ func (v *View) Announce(ctx context.Context, s cluster.State) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// RespondsToPing reports whether a listed member answers a ping now. Gossip itself takes seconds to miss a dead one.
+func (v *View) RespondsToPing(id string) bool {
+	s := v.current.Load()
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	p, listed := s.seen[id]
+	s.mu.Unlock()
+	if !listed {
+		return false
+	}
+	_, err := s.list.Ping(id, net.UDPAddrFromAddrPort(p.addr))
+	return err == nil
 }
 
 func (v *View) wake() { chans.Notify(v.wakeup) }

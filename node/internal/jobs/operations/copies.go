@@ -15,7 +15,8 @@ import (
 // copyTimeout is how long a request waits for the copy of its operation.
 const copyTimeout = 2 * time.Second
 
-// Copies keeps operations beside the copies of jobs. Those outlast the disks of all nodes, so what cancels them must too.
+// Copies keeps operations beside the copies of jobs. Those outlast the disks of all nodes, so what cancels them must
+// too.
 type Copies interface {
 	// WriteOperation adds a value until a time, in Unix ms.
 	WriteOperation(ctx context.Context, value []byte, expires int64) error

@@ -255,8 +255,8 @@ func (s *Service) serveHere(ctx context.Context, q round) (got round) {
 
 var errDiskStuck = errors.New("its disk takes no writes, because it is full or has failed")
 
-// eraseHere makes a pass at this node. A cancellation waits until the disk takes its write, so eraseHere returns without
-// the pass once that seems stuck.
+// eraseHere makes a pass at this node. A cancellation waits until the disk takes its write, so eraseHere returns
+// without the pass once that seems stuck.
 func (s *Service) eraseHere(ctx context.Context, user User) (Removed, error) {
 	var removed Removed
 	var err error

@@ -129,8 +129,8 @@ func (s *Service) Tags(other string) (ours, theirs map[job.NodeTag]bool) {
 	return ours, known.tagsOf(func(region string) bool { return region == other })
 }
 
-// Foreign returns the tags of the other regions' nodes. Each has the time in Unix ms before which that region's jobs may
-// have moved to this one, or 0.
+// Foreign returns the tags of the other regions' nodes. Each has the time in Unix ms before which that region's jobs
+// may have moved to this one, or 0.
 func (s *Service) Foreign() map[job.NodeTag]int64 {
 	foreign, known := make(map[job.NodeTag]int64), s.Records.origins.merge(origins{})
 	for name := range known.Nodes {

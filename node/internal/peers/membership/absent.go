@@ -22,6 +22,9 @@ func (c *Cluster) MaySend() []string {
 	return slices.Compact(slices.Sorted(slices.Values(ids)))
 }
 
+// Gossips reports whether a member responds to a ping of the gossip, if the cluster has that.
+func (c *Cluster) Gossips(id string) bool { return c.source.ping != nil && c.source.ping(id) }
+
 // Cleared is census.Table.Cleared.
 func (c *Cluster) Cleared(id string) bool { return c.cfg.Census.Cleared(id) }
 

@@ -28,6 +28,8 @@ type source struct {
 	run func(context.Context) error
 	// propagation is how long the other members may take to notice this node.
 	propagation time.Duration
+	// ping reports whether a member responds to gossip. It is nil for the other providers.
+	ping func(id string) bool
 
 	// Only the Valkey provider sets the fields below.
 	assignments *valkey.View          // stored tenant assignments, which take precedence over the hash ranking
@@ -53,7 +55,7 @@ func Gossip(c gossip.Config, deps gossip.Deps) Provider {
 		if err != nil {
 			return source{}, err
 		}
-		return source{view: view, run: view.Run, propagation: gossipPropagation}, nil
+		return source{view: view, run: view.Run, propagation: gossipPropagation, ping: view.RespondsToPing}, nil
 	}
 }
 

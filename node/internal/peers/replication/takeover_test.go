@@ -248,8 +248,10 @@ func TestHeirAppliesTheCancellationThatWasStoredForADeadNode(t *testing.T) {
 	if err := b.cancelAll(client.ScopeRegion); err != nil {
 		t.Fatal(err)
 	}
-	if j, err := b.Get(t.Context(), ids[0]); err != nil || j.Reason != job.ReasonCancelled {
-		t.Errorf("the copy is shown as %+v: %v", j, err)
+	var copied client.Job
+	w.until("the copy is shown", func() bool { copied, _ = b.Get(t.Context(), ids[0]); return copied.JobID != "" })
+	if copied.Reason != job.ReasonCancelled {
+		t.Errorf("the copy is shown as %+v", copied)
 	}
 	b.stop()
 	b.dir = t.TempDir() // only Valkey has the operation now

@@ -125,8 +125,8 @@ func (t *Table) firstExchange(ctx context.Context) {
 	close(c.first)
 	t.cfg.Released()
 	if t.MayLack() && ctx.Err() == nil {
-		t.cfg.Logger.Warn("reached no other node at startup, so this one may lack pauses, limits, cancellations and " +
-			"deletions until it does")
+		t.cfg.Logger.Warn("reached no other node at startup, so this one may lack pauses, limits and " +
+			"stored operations until it does")
 	}
 }
 

@@ -235,7 +235,7 @@ func TestNodeThatReturnsAloneSaysThatItMayLackOperations(t *testing.T) {
 		w.b.Stop()
 		w.a.Start()
 		w.wantPaths("due")
-		w.wantResponse(w.a, "GET /fleet/health", 200, "It may lack pauses, limits, cancellations and deletions")
+		w.wantResponse(w.a, "GET /fleet/health", 200, "It may lack pauses, limits and stored operations")
 		w.start(w.b)
 		time.Sleep(10 * time.Minute)
 		w.wantPaths("due")
