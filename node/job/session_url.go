@@ -16,8 +16,8 @@ const (
 
 	// SessionReceiver is the Lane.Host of the deliveries to WebSocket sessions.
 	SessionReceiver = "session:append"
-	// storedSession replaces sessionScheme in Request.WebhookURL. v0.12.0 takes such a job from a peer, because the URL
-	// starts with http. It cannot parse the port, so it rejects the URL in a submission, and sends nothing to it.
+	// storedSession replaces sessionScheme in Request.WebhookURL. Stored jobs have this form. Its port is no number, so
+	// no client can submit it, and no request can go there.
 	storedSession = "http://" + SessionReceiver + "/"
 )
 

@@ -16,7 +16,6 @@ import (
 )
 
 // confirmPath is the route at which an owner says which finished jobs it has. The request is a CBOR list of versions.
-// v0.12.0 responds with 404, and so gets none: it would drop their history.
 const confirmPath = "/internal/cluster/finished"
 
 // version holds what can differ between two copies of a finished job.
