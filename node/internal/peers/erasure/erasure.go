@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
@@ -109,7 +110,7 @@ func (s *Service) Delete(ctx context.Context, user User) (client.UserDeletion, e
 	ctx, q.Erases = context.WithoutCancel(ctx), true
 	for pass, succeeded := 0, 0; pass < maxPasses && succeeded < 2; pass++ {
 		if len(total.Failed) > 0 {
-			time.Sleep(retryPause)
+			ctxtime.Sleep(ctx, retryPause)
 		}
 		q.Missed, total.Failed = total.Missed, nil
 		got, err := s.ask(ctx, q)

@@ -112,8 +112,10 @@ func (l *Ledger) SaveBy(ctx context.Context, deadline time.Time) {
 
 // Save writes the changed rows, frees the memory of past days, and deletes the days that have expired.
 func (l *Ledger) Save(ctx context.Context, now time.Time) error {
-	if err := l.saving.Acquire(ctx, 1); err != nil {
-		return err
+	if !l.saving.TryAcquire(1) { // Acquire fails after the deadline, even if there is nothing to wait for or to write
+		if err := l.saving.Acquire(ctx, 1); err != nil {
+			return err
+		}
 	}
 	defer l.saving.Release(1)
 	changed, expired := l.sweep(now)

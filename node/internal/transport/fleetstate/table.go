@@ -44,7 +44,7 @@ type Kind string
 type Record struct {
 	Kind Kind   `cbor:"1,keyasint"`
 	Key  string `cbor:"2,keyasint"`
-	// Scope is how far the record travels. It is the same for all versions of a key.
+	// Scope is how far the record travels. It is the same for all versions of a key. The default is Node.
 	Scope fanout.Scope `cbor:"3,keyasint"`
 	// Time orders the versions of a key, in Unix ms. It may be ahead of the writer's clock.
 	Time int64 `cbor:"4,keyasint"`
@@ -188,10 +188,8 @@ func (t *Table) Merge(records ...Record) {
 
 // numbered returns r as the next version in this process's log. The caller holds t.mu.
 func (t *Table) numbered(r Record) Record {
-	id, ok := t.ownLogs[r.Scope]
-	if !ok {
-		panic("fleetstate: a record of the kind " + string(r.Kind) + " has no scope")
-	}
+	r.Scope = cmp.Or(r.Scope, fanout.Node)
+	id := t.ownLogs[r.Scope]
 	r.Writer = Writer{Log: id, Number: t.logs[id].seen + 1}
 	return r
 }
