@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -348,5 +349,21 @@ func TestDeletionFailsPromptlyOnADiskThatTakesNoWrites(t *testing.T) {
 		s.Node.Disk.Stick(false)
 		time.Sleep(11 * time.Minute)
 		wantHoldings(s, "ada", nothing)
+	}, fixture.LocalBatches)
+}
+
+func TestSlowDeletionSparesAJobThatSheSubmitsMeanwhile(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		populate(s)
+		s.Node.Disk.Stick(true)
+		var deleting sync.WaitGroup
+		deleting.Go(func() { _, _ = s.Node.Client().DeleteUser(t.Context(), "ada", "") })
+		time.Sleep(7100 * time.Millisecond) // in the pause after the first pass
+		s.Node.Disk.Stick(false)
+		time.Sleep(800 * time.Millisecond)
+		s.Submit(fixture.User("ada"), fixture.NoWebhook, fixture.DelayedBy(time.Minute))
+		deleting.Wait()
+		time.Sleep(11 * time.Minute)
+		wantHoldings(s, "ada", "1 jobs, 0 sessions, 0 calls")
 	}, fixture.LocalBatches)
 }

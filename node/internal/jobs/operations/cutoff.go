@@ -65,8 +65,10 @@ func (c *cutoff) firstGot(tag job.NodeTag) (at int64, known bool) {
 
 // Local implements Cutoff.
 func (c *cutoff) Local() int64 {
-	gotAt, _ := c.firstGot(c.self)
-	return min(c.on(c.self), gotAt)
+	if gotAt, known := c.firstGot(c.self); known {
+		return min(c.on(c.self), gotAt)
+	}
+	return c.on(c.self)
 }
 
 // CoversJob implements Cutoff.

@@ -43,6 +43,22 @@ type Outcome struct {
 // Now returns the time to give to Store for a request that begins now. Any node of the fleet can be given it.
 func (s *Service) Now() time.Time { return s.cfg.Table.Now() }
 
+// localTime converts a past time from Now to this node's clock.
+func (s *Service) localTime(t time.Time) time.Time { return time.Now().Add(-max(s.Now().Sub(t), 0)) }
+
+// CutoffAt returns the Cutoff for a time from Now, which may be that of another node, and a margin after it.
+func (s *Service) CutoffAt(t time.Time, margin time.Duration) Cutoff {
+	at := s.localTime(t).Add(margin)
+	return newCutoff(Operation{At: at.UnixMilli(), Clocks: s.clocksAt(at)}, s.cfg.Self)
+}
+
+func (s *Service) clocksAt(local time.Time) (all []nodeTime) {
+	for node, t := range s.cfg.Table.Clocks(local) {
+		all = append(all, nodeTime{node, t.UnixMilli()})
+	}
+	return all
+}
+
 // Store stores a request that began at a time, unless it has reached every node that may have its jobs. missed names
 // the nodes and regions that it has asked in vain. Store returns once the others have the operation, or have failed to
 // respond.
@@ -53,7 +69,7 @@ func (s *Service) Store(ctx context.Context, r Request, began time.Time, missed 
 	}
 	ctx = context.WithoutCancel(ctx)
 	// Jobs have their times in milliseconds. Those of the request's first one are earlier, and no later job gets it.
-	at := time.Now().Add(-max(s.Now().Sub(began), 0)).Truncate(time.Millisecond).Add(time.Millisecond)
+	at := s.localTime(began).Truncate(time.Millisecond).Add(time.Millisecond)
 	ctxtime.Sleep(ctx, time.Until(at))
 	o := Outcome{ID: s.put(r, at, awaited)}
 	var probing sync.WaitGroup
@@ -143,14 +159,11 @@ func (s *Service) put(r Request, at time.Time, missed []string) string {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // it never fails
 	op := Operation{
-		ID: hex.EncodeToString(id[:]), Request: r, Region: s.cfg.Self.Region,
+		ID: hex.EncodeToString(id[:]), Request: r, Region: s.cfg.Self.Region, Clocks: s.clocksAt(at),
 		At: at.UnixMilli(), Expires: at.Add(s.cfg.Retention).UnixMilli(),
 	}
 	if r.OnlyRegion {
 		op.Foreign = s.cfg.Absentees.Foreign()
-	}
-	for node, t := range s.cfg.Table.Clocks(at) {
-		op.Clocks = append(op.Clocks, nodeTime{node, t.UnixMilli()})
 	}
 	for _, name := range missed {
 		op.Missed = append(op.Missed, s.cfg.Absentees.Nodes(name)...)

@@ -30,6 +30,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // Path is the route at which a node serves a round for itself or for its region.
@@ -65,6 +66,8 @@ type round struct {
 	User  []byte // a header may have given it any bytes
 	Host  string
 	Scope fanout.Scope
+	// Began is when the request began, by operations.Service.Now and in Unix ms.
+	Began int64
 	// Erases is false for the survey.
 	Erases bool
 	// Missed has the nodes and regions that have not responded. A request leaves those out.
@@ -102,7 +105,7 @@ func (r *round) hasMissed(region, name string) bool {
 // if ctx ends.
 func (s *Service) Delete(ctx context.Context, user User) (client.UserDeletion, error) {
 	began := s.Operations.Now()
-	q := round{User: []byte(user.ID), Host: user.Host, Scope: fanout.Fleet}
+	q := round{User: []byte(user.ID), Host: user.Host, Scope: fanout.Fleet, Began: began.UnixMilli()}
 	total, err := s.ask(ctx, q)
 	if err = cmp.Or(err, ctx.Err(), total.checkOneHost()); err != nil {
 		return client.UserDeletion{}, err
@@ -239,7 +242,7 @@ func (s *Service) serveHere(ctx context.Context, q round) (got round) {
 	switch {
 	case q.Erases:
 		restoring := s.Restoring()
-		got.Removed, err = s.eraseHere(context.WithoutCancel(ctx), user)
+		got.Removed, err = s.eraseHere(context.WithoutCancel(ctx), user, s.coveredBy(q))
 		if restoring {
 			err = errors.New("it has yet to restore its jobs from Valkey")
 		}
@@ -254,17 +257,25 @@ func (s *Service) serveHere(ctx context.Context, q round) (got round) {
 	return got
 }
 
+// coveredBy returns what a pass removes. It spares later jobs, because a pass may go on long after its client has given
+// up. It spares nothing else, because her earlier jobs may have written that.
+func (s *Service) coveredBy(q round) Covers {
+	const margin = time.Second // for the differences between clocks that are too small to measure
+	cutoff := s.Operations.CutoffAt(time.UnixMilli(q.Began), margin)
+	return func(id job.ID, createdAt int64) bool { return id.IsZero() || cutoff.CoversJob(id, createdAt) }
+}
+
 var errDiskStuck = errors.New("its disk takes no writes, because it is full or has failed")
 
 // eraseHere makes a pass at this node. A cancellation waits until the disk takes its write, so eraseHere returns
 // without the pass once that seems stuck.
-func (s *Service) eraseHere(ctx context.Context, user User) (Removed, error) {
+func (s *Service) eraseHere(ctx context.Context, user User, covers Covers) (Removed, error) {
 	var removed Removed
 	var err error
 	done := chans.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, passTimeout)
 		defer cancel()
-		removed, err = s.Local.Erase(ctx, user, Everything)
+		removed, err = s.Local.Erase(ctx, user, covers)
 	})
 	for {
 		select {

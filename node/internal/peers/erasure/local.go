@@ -52,9 +52,6 @@ func (u User) isAtOtherHost(j *job.Job) bool {
 // anything else it gets the zero ID and a time in Unix ms, and must then also hold for all earlier times.
 type Covers func(id job.ID, createdAt int64) bool
 
-// Everything is the Covers of a deletion that happens now. It depends on no clock.
-func Everything(job.ID, int64) bool { return true }
-
 // Local deletes what one node holds of a user. It is safe for concurrent use.
 type Local struct {
 	// Jobs includes the web requests.
