@@ -71,7 +71,7 @@ func TestCancelABadBatchAndRedriveAnotherInTwoRegions(t *testing.T) {
 	p.see("This page may be incomplete")
 	ams[0].stop()
 	p.act("Cancel jobs", "This affects 30 jobs in all regions.", "Not counted: region ams")
-	p.confirm("30 jobs cancelled in all regions.", "Not reached: region ams")
+	p.confirm("30 jobs cancelled on the nodes that have responded.", "Not reached: region ams", "The change is stored")
 	p.inspect("not-reached", "#/jobs?key_prefix=invoice-")
 }
 
@@ -140,7 +140,7 @@ func TestAnActionAfterAnIncompleteCountSparesLaterJobsAndKeepsItsScope(t *testin
 	p.act("Cancel jobs", "This affects 10 jobs in all regions.", "Not counted: region ams", "every unfinished job")
 	ord[0].submitAsMany(1, delayed("late-"))
 	p.confirm("Not reached: region ams")
-	const want = "10 jobs cancelled in all regions."
+	const want = "10 jobs cancelled on the nodes that have responded."
 	if got := evaluate[string](p, `document.querySelector("dialog [role=status]").innerText`); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
