@@ -38,5 +38,5 @@ func TestUserPageDeletesTheUserAfterAConfirmation(t *testing.T) {
 	ams[1].stop()
 	p.press(".heading .danger")
 	p.press("dialog .danger")
-	p.see("it has not finished at region ams", "may still run there")
+	p.see("it has not finished at region ams", "the deletion is stored for their return")
 }
