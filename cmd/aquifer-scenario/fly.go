@@ -98,6 +98,7 @@ func (f *regionalFleet) becomeMachines() (err error) {
 			m.Env["FLY_MACHINE_ID"], m.Env["FLY_PRIVATE_IP"] = string(m.id), "127.0.0.1"
 			m.Env["AQUIFER_CLUSTER_GOSSIP_BIND"] = m.bind
 			m.Env["AQUIFER_CLUSTER_JOIN"] = listOf(f.nodes[region], func(o *member) string { return o.bind })
+			m.Env["AQUIFER_EGRESS_ALLOW"] = "127.0.0.1" // the backend of the sessions, which a user token opens
 		}
 	}
 	return nil
