@@ -13,8 +13,8 @@ import (
 type cutoff struct {
 	self  job.NodeTag
 	byTag map[job.NodeTag]int64
-	// usual is the median, for a node that was unknown to the operation's writer.
-	usual int64
+	// median is the time for a node that was unknown to the operation's writer.
+	median int64
 
 	mu    sync.RWMutex
 	gotAt map[job.NodeTag]int64 // when the nodes first got the operation, as far as that is known
@@ -30,10 +30,10 @@ func newCutoff(op Operation, self fleetstate.NodeName) *cutoff {
 			c.byTag[tag] = t.At
 		}
 	}
-	c.usual = op.At
+	c.median = op.At
 	if len(times) > 0 {
 		slices.Sort(times)
-		c.usual = times[(len(times)-1)/2]
+		c.median = times[(len(times)-1)/2]
 	}
 	return c
 }
@@ -43,7 +43,7 @@ func (c *cutoff) on(tag job.NodeTag) int64 {
 	if at, known := c.byTag[tag]; known {
 		return at
 	}
-	return c.usual
+	return c.median
 }
 
 // got records when a node got the operation.
@@ -96,7 +96,7 @@ func (c *cutoff) forChanges(j *job.Job) int64 {
 
 // firstLaterID returns an ID above that of every job before the time.
 func (c *cutoff) firstLaterID() job.ID {
-	latest := c.usual
+	latest := c.median
 	for _, at := range c.byTag {
 		latest = max(latest, at)
 	}

@@ -89,8 +89,8 @@ func (s *Service) Await(ctx context.Context) {
 	chans.Await(ctx, swept)
 }
 
-// Show returns a job that no node has as it will be once one has applied the operations, or false if they delete it.
-func (s *Service) Show(copied job.Snapshot) (job.Snapshot, bool) {
+// ApplyToCopy returns the copy of a job that no node has, as the operations leave it, or false if they delete it.
+func (s *Service) ApplyToCopy(copied job.Snapshot) (job.Snapshot, bool) {
 	e := s.effectOn(copied)
 	return e.applyTo(copied), !e.deleted && !s.cfg.HasTombstone(copied.Job.ID)
 }

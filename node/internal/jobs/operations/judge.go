@@ -14,8 +14,8 @@ type entry struct {
 	order  int64  // the record's time, which orders operations whatever their writers' clocks
 	filter Filter // nil unless the request has one
 	cutoff *cutoff
-	// tags has the nodes of its region if it is limited to another region than this node's, and is otherwise nil.
-	tags map[job.NodeTag]bool
+	// regionTags has the nodes of its region if it is limited to another region than this node's, and is otherwise nil.
+	regionTags map[job.NodeTag]bool
 }
 
 func compareEntries(a, b *entry) int {
@@ -73,8 +73,8 @@ func (op *entry) covers(j *job.Job) bool {
 // coversOrigin reports whether a job was in an operation's region at its time, or was accepted there.
 func (op *entry) coversOrigin(j *job.Job) bool {
 	tag := j.ID.NodeTag()
-	if op.tags != nil {
-		return op.tags[tag]
+	if op.regionTags != nil {
+		return op.regionTags[tag]
 	}
 	movedBefore, isForeign := op.Foreign[tag]
 	return !isForeign || j.CreatedAt < movedBefore

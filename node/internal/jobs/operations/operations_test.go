@@ -228,7 +228,7 @@ func TestOperationJudgesAJobAsItWasThen(t *testing.T) {
 		} {
 			s := jobOf("self", -time.Minute)
 			s.State, s.Webhook = job.State{Status: job.Completed, EndedAt: c.endedAt}, c.webhook
-			if _, shown := n.Show(s); shown == c.deleted {
+			if _, shown := n.ApplyToCopy(s); shown == c.deleted {
 				t.Errorf("a job that was %s: shown is %v", what, shown)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 
@@ -132,7 +133,7 @@ func (s *Service) decode(r fleetstate.Record) (*entry, error) {
 	}
 	op.cutoff = newCutoff(op.Operation, s.cfg.Self)
 	if op.Request.OnlyRegion && op.Region != s.cfg.Self.Region {
-		op.tags = tagsOnlyIn(op.Region, op.Clocks)
+		op.regionTags = tagsOnlyIn(op.Region, op.Clocks)
 	}
 	if op.Request.Filter == "" {
 		return op, nil
@@ -173,12 +174,7 @@ func (s *Service) addReceipts(records []fleetstate.Record) {
 
 // hasReceipt reports whether a node has applied an operation. The caller holds s.mu.
 func (s *Service) hasReceipt(id string, node fleetstate.NodeName) bool {
-	for _, got := range s.receipts[id] {
-		if got.Node == node {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.receipts[id], func(got nodeTime) bool { return got.Node == node })
 }
 
 // wake starts a sweep. The caller holds s.mu.

@@ -126,7 +126,7 @@ func (s *Service) orphan(ctx context.Context, id job.ID) (job.Snapshot, bool) {
 	}
 	copied, found := s.cfg.Orphan(ctx, id)
 	if found && s.cfg.Operations != nil {
-		return s.cfg.Operations.Show(copied)
+		return s.cfg.Operations.ApplyToCopy(copied)
 	}
 	return copied, found
 }
