@@ -104,12 +104,15 @@ func storeFull(s store.Store) bool {
 
 // storeIdentity returns a number that distinguishes s from other stores. If s keeps none, the number lasts for this run only.
 func storeIdentity(ctx context.Context, s store.Store) (uint64, error) {
-	if s, ok := s.(interface {
-		Identity(context.Context) (uint64, error)
-	}); ok {
+	if s, ok := s.(identified); ok {
 		return s.Identity(ctx)
 	}
 	return rand.Uint64(), nil
+}
+
+// identified is a store whose identity survives restarts.
+type identified interface {
+	Identity(ctx context.Context) (uint64, error)
 }
 
 var errNoPins = errors.New("regions are configured, but the store from Deps.OpenStore does not implement redirect.Pins")

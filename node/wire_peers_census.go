@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -35,6 +36,7 @@ func (w *peerWiring) loadCensus(ctx context.Context) error {
 	if w.cluster != nil {
 		t.Cluster = w.cluster
 	}
+	t.FoundNoCopies = func() bool { return w.storage.replicator == nil }
 	if r := w.storage.replicator; r != nil {
 		t.TakenOver = func(e census.Entry) bool { return r.TakenOver(e.ID) && !r.LostSince(e.At) }
 	}
@@ -82,12 +84,20 @@ func (a absentees) Retired(region string) bool {
 }
 
 // addCensus registers the exchange of the table, and this node's reports.
-func (w *peerWiring) addCensus(context.Context) error {
+func (w *peerWiring) addCensus(ctx context.Context) error {
 	t := &w.census
+	var storeID string
+	if s, ok := w.storage.local.(identified); ok {
+		identity, err := s.Identity(ctx)
+		if err != nil {
+			return fmt.Errorf("read store identity: %w", err)
+		}
+		storeID = strconv.FormatUint(identity, 16)
+	}
 	var self atomic.Pointer[census.Entry]
 	self.Store(&census.Entry{
 		ID: t.ID, Region: t.Region, Address: w.cfg.Cluster.self().Address, StartedAt: time.Now().UnixMilli(), Unreplicated: w.storage.replicator == nil,
-		Protocol: protocol.Current,
+		Protocol: protocol.Current, Store: storeID,
 	})
 	t.Self = func() census.Entry {
 		e := *self.Load()
@@ -97,6 +107,7 @@ func (w *peerWiring) addCensus(context.Context) error {
 		if w.sockets.usesDisk() {
 			e.TranscriptStore = census.OnDisk
 		}
+		e.Transcripts, e.UncopiedTranscripts = w.countTranscripts(e)
 		if e.Uncopied = e.Jobs; w.storage.replicator != nil {
 			e.Uncopied = min(w.storage.replicator.Status().JobsWithoutCopy, e.Jobs)
 		}
@@ -112,8 +123,21 @@ func (w *peerWiring) addCensus(context.Context) error {
 	} else if w.cluster == nil {
 		return nil
 	}
+	if s := w.sockets.transcripts; s != nil && s.Disk != nil {
+		w.register(feature{Name: "count of transcripts", Run: s.Count})
+	}
 	w.register(w.censusFeature(&self))
 	return nil
+}
+
+// countTranscripts returns how many transcripts are on the disk of the node that reports e, and how many lack a copy.
+func (w *peerWiring) countTranscripts(e census.Entry) (all, uncopied int) {
+	handedOff := e.Stopped && w.sockets.checkTranscripts != nil && e.TranscriptsUntil == 0
+	if w.sockets.transcripts == nil || handedOff {
+		return 0, 0
+	}
+	all = w.sockets.transcripts.Counted()
+	return all, all
 }
 
 // censusFeature exchanges the table. self has the fields of the node's entry that change only with its final report.

@@ -108,6 +108,10 @@ func TestClusterForgetSaysWhatIsGivenUp(t *testing.T) {
 	if got.code != exitDone || !strings.Contains(got.stdout, "5 unfinished jobs") {
 		t.Errorf("%+v", got)
 	}
+	got = against(t, answer(200, `{"node":"b","jobs":5,"transcripts":2,"returned":true,"reported_at":1}`), "", "cluster", "forget", "b")
+	if got.code != exitDone || !strings.Contains(got.stdout, "former disk of b: 2 transcripts and 5 unfinished jobs") {
+		t.Errorf("a node that has returned: %+v", got)
+	}
 	if got := against(t, answer(409, `{"error":"it is running"}`), "", "cluster", "forget", "b"); got.code != exitFailed {
 		t.Errorf("a running node: %+v", got)
 	}

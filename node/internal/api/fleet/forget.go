@@ -12,23 +12,33 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 )
 
-// serveForget gives up what an absent node holds.
+// serveForget accepts what a node has lost with its former stores, and gives up what it holds if it is absent.
 func (s *Service) serveForget(w http.ResponseWriter, r *http.Request) {
 	e, known := s.Census.Find(r.PathValue("node"))
 	if !known && e.ID != s.NodeID {
 		httpjson.Error(w, http.StatusNotFound, fmt.Sprintf("node must be the ID of a node that the fleet has seen in the last 24 hours, got %.64q", e.ID))
 		return
 	}
-	if err := s.checkForgettable(r.Context(), e); err != nil {
+	loss := s.Census.AcceptLoss(e.Region, e.ID)
+	forgotten := client.ForgottenNode{Node: e.ID, Jobs: loss.Jobs, Transcripts: loss.Transcripts, ReportedAt: loss.ReportedAt}
+	err := s.checkForgettable(r.Context(), e)
+	switch {
+	case err == nil:
+		s.Census.Record(census.Released|census.Dead, e.Region, e.ID)
+		if e.Has(census.TakenOver) {
+			e.Jobs, e.Transcripts = e.Uncopied, e.UncopiedTranscripts
+		}
+		forgotten.Jobs += e.Jobs
+		forgotten.Transcripts += e.Transcripts
+		forgotten.ReportedAt = e.At
+	case loss.IsZero():
 		httpjson.Error(w, http.StatusConflict, err.Error())
 		return
+	default:
+		forgotten.Returned = true
 	}
-	s.Census.Record(census.Released|census.Dead, e.Region, e.ID)
 	s.Census.Flush(r.Context())
-	if e.Has(census.TakenOver) {
-		e.Jobs = e.Uncopied
-	}
-	httpjson.Write(w, http.StatusOK, client.ForgottenNode{Node: e.ID, Jobs: e.Jobs, ReportedAt: e.At})
+	httpjson.Write(w, http.StatusOK, forgotten)
 }
 
 func (s *Service) checkForgettable(ctx context.Context, e census.Entry) error {

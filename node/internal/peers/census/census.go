@@ -4,6 +4,9 @@
 // that it holds nothing, a finished takeover, the inheritance of its store, or an operator's command. A stop that has only begun, a
 // crashed node's last count and a missing address are none. A later report of the node voids all evidence.
 //
+// A node that returns with another store has lost what only its former one held. That stays in its entry until an
+// operator accepts it: see losses.go.
+//
 // The table is no failure detector: it decides neither who owns a tenant, nor how long a new job waits for a silent member.
 package census
 
@@ -43,6 +46,8 @@ type Table struct {
 	Cluster          Cluster // nil without a cluster
 	// TakenOver reports whether other nodes have all copies of a member. It is nil without replication.
 	TakenOver func(Entry) bool
+	// FoundNoCopies reports whether this process has looked for the copies of an earlier one in vain. It may be nil.
+	FoundNoCopies func() bool
 	// Records keeps the table through a restart. It may be nil.
 	Records store.KeyValues
 	// Awaited returns the members that order keys wait for. It may be nil, and may be set until Run.
@@ -50,6 +55,7 @@ type Table struct {
 
 	learned  chan struct{} // closed once the members have been asked for their tables
 	outdated bool          // the stored table was older than TTL
+	newStore bool          // no table was stored
 	saved    []store.Pair  // owned by Run
 
 	mu      sync.RWMutex // guards entries
@@ -72,6 +78,7 @@ func (t *Table) Run(ctx context.Context) error {
 	var listed []string
 	for range ctxtime.Rounds(ctx, tick) {
 		listed = t.track(listed)
+		t.checkRestored()
 		t.save(ctx)
 	}
 	t.save(context.WithoutCancel(ctx))
@@ -126,6 +133,7 @@ func (t *Table) stamp(own Entry) Entry {
 	last := t.member(t.ID)
 	own.At = max(time.Now().UnixMilli(), last.At+1, last.EvidenceAt+1)
 	t.add(own)
+	own.Former = t.member(t.ID).Former
 	return own
 }
 

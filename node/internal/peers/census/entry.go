@@ -45,7 +45,7 @@ type Entry struct {
 	Region  string `json:"region,omitempty"`
 	Address string `json:"address,omitempty"` // within its cluster
 	At      int64  `json:"at"`                // on its clock; 0 if there is no report
-	// Jobs counts its unfinished jobs and pending webhooks, and Uncopied those without a copy in Valkey.
+	// Jobs counts its unfinished jobs and pending webhooks, and Uncopied those without a copy.
 	Jobs     int `json:"jobs"`
 	Uncopied int `json:"uncopied"`
 	// Leaving means that it was shutting down, or that a drain had emptied it.
@@ -64,6 +64,14 @@ type Entry struct {
 	TranscriptStore TranscriptStore `json:"transcript_store,omitempty"`
 	// Protocol is the version of the process that began at StartedAt. v0.13.0 drops it from the entries that it relays.
 	Protocol protocol.Version `json:"protocol,omitempty"`
+
+	// Store identifies the job store of that process. It is empty for v0.13.0, and for a store without an identity.
+	Store string `json:"store,omitempty"`
+	// Transcripts counts those on its disk, and UncopiedTranscripts those of them without a copy.
+	Transcripts         int `json:"transcripts,omitempty"`
+	UncopiedTranscripts int `json:"uncopied_transcripts,omitempty"`
+	// Former holds the stores that it has had before, the latest first. The slice is never changed in place.
+	Former []FormerStore `json:"former,omitempty"`
 
 	// LeftAt is when a member list first lacked the node after this report.
 	LeftAt     int64    `json:"left_at,omitempty"`
@@ -106,7 +114,7 @@ func (e Entry) with(evidence Evidence, at time.Time) Entry {
 	if evidence&Released != 0 { // a final report in the node's name
 		e = Entry{
 			ID: e.ID, Region: e.Region, Address: e.Address, At: max(at.UnixMilli(), e.version()+1), Leaving: true, Stopped: true,
-			Evidence: e.Evidence, ClearedBefore: e.ClearedBefore, Protocol: e.Protocol,
+			Evidence: e.Evidence, ClearedBefore: e.ClearedBefore, Protocol: e.Protocol, Store: e.Store, Former: e.Former,
 		}
 	}
 	e.Evidence, e.EvidenceAt = e.Evidence|evidence, max(at.UnixMilli(), e.version())
@@ -124,6 +132,10 @@ func merge(a, b Entry) Entry {
 	if a.StartedAt == b.StartedAt { // another process may run an earlier release
 		a.Protocol = max(a.Protocol, b.Protocol)
 	}
+	if a.StartedAt == b.StartedAt && a.Store == "" { // v0.13.0 has relayed it
+		a.Store, a.Transcripts, a.UncopiedTranscripts = b.Store, b.Transcripts, b.UncopiedTranscripts
+	}
+	a.Former = formerStores(a, b)
 	if a.StartedAt <= b.StartedAt { // a later process may use another Valkey, with another clock
 		a.ClearedBefore = max(a.ClearedBefore, b.ClearedBefore)
 	}

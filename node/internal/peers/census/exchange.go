@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"reflect"
 	"sync"
 	"time"
 
@@ -45,7 +46,7 @@ func (t *Table) update(ctx context.Context, peers exchange.Peers, id string, las
 	if time.Since(last.fullAt) >= fullInterval {
 		entries, next.fullAt = t.Entries(), time.Now()
 	}
-	if next == *last {
+	if reflect.DeepEqual(next, *last) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)

@@ -81,6 +81,7 @@ func (t *Table) Load(ctx context.Context) (awaited []string, _ error) {
 	_ = json.Unmarshal(stored[listKey], &l) // a missing or unreadable value adds nothing
 	_ = json.Unmarshal(stored[entriesKey], &l.Entries)
 	t.addList(l)
+	t.newStore = len(stored[listKey]) == 0
 	t.outdated = !l.Hour.IsZero() && time.Since(l.Hour) > TTL
 	return strings.Fields(string(stored[awaitedKey])), nil
 }
@@ -110,11 +111,14 @@ func (t *Table) learn(ctx context.Context) {
 // save stores the table if it has changed. It leaves out the reports of running nodes, so a stable fleet writes once an hour.
 func (t *Table) save(ctx context.Context) {
 	entries := t.others()
+	if own := t.member(t.ID); own.Former != nil { // the peers may lose their disks too
+		entries = append(entries, Entry{ID: t.ID, Region: t.Region, Former: own.Former})
+	}
 	for i, e := range entries {
 		if e.Fresh(time.Now()) && !e.Leaving && e.Evidence == 0 {
 			entries[i] = Entry{
 				ID: e.ID, Region: e.Region, Address: e.Address, StartedAt: e.StartedAt, Protocol: e.Protocol,
-				Unreplicated: e.Unreplicated || e.Uncopied > 0,
+				Unreplicated: e.Unreplicated || e.Uncopied > 0, Store: e.Store, Former: e.Former,
 			}
 		}
 	}

@@ -27,6 +27,7 @@ type Store struct {
 
 	forMinimum atomic.Int64 // of the last DiskRoom
 	limits     recentLimits
+	counted    atomic.Int64
 }
 
 // Admit rejects a socket while the node is over its memory limit, or over its disk limit if transcripts are on disk.

@@ -50,6 +50,7 @@ func Diagnose(s Survey) fleetwire.Health {
 			regions = append(regions, fleetwire.Region{Name: name, State: state, Nodes: d.rows(name, state)})
 		}
 	}
+	d.checkLosses()
 	d.checkTokens()
 	d.checkValkey()
 	d.checkNodes()

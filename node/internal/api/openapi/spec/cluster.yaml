@@ -42,7 +42,9 @@ paths:
       operationId: forgetNode
       tags: [node]
       summary: Give up what an absent node holds
-      description: Responds with 409 if the node is running, or has jobs in Valkey.
+      description: >-
+        For a node that has returned with another disk, it accepts the loss of the former one. Otherwise it responds with 409
+        if the node is running, or its jobs have copies.
       security:
         - bearerToken: [admin]
         - headerToken: [admin]
@@ -215,6 +217,8 @@ components:
       properties:
         node: {type: string}
         jobs: {type: integer, description: "The unfinished jobs and pending webhooks that were given up, as of `reported_at`."}
+        transcripts: {type: integer, description: The WebSocket transcripts that were given up.}
+        returned: {type: boolean, description: "The node has returned with another disk, and only the loss of the former one was accepted."}
         reported_at: {type: integer, format: int64, description: "The time of the node's last report in Unix ms, or 0 if there is none."}
     Takeover:
       type: object
