@@ -65,9 +65,16 @@ func (c *conn) deliver() {
 	c.arrived, c.finArrived, c.rstArrived = len(c.in), c.fin, c.rst
 	if c.rstArrived {
 		c.in, c.arrived = nil, 0
-		c.forget()
+		c.forgetReset()
 	}
 	c.cond.Broadcast()
+}
+
+// forgetReset is forget for an end that was reset. A suspended process keeps it, so that Thaw wakes its reader.
+func (c *conn) forgetReset() {
+	if !c.process.suspended {
+		c.forget()
+	}
 }
 
 // forget removes this end from the network's set of open connections.

@@ -90,7 +90,7 @@ func (c *conn) arrive() {
 		c.arrived, c.finArrived, c.rstArrived = min(c.arrived+s.bytes, len(c.in)), s.fin, s.rst
 	}
 	if c.rstArrived {
-		c.forget()
+		c.forgetReset()
 	}
 	c.cond.Broadcast()
 }
