@@ -95,7 +95,7 @@ func plansFromFlags() (plans []plan, err error) {
 
 // singleFaults returns a run for each fault of a node and each membership. The sick node owns the site and a share of the tenants.
 func singleFaults(seed uint64) (specs []spec, err error) {
-	fleets := []string{"static 3 fixed", "gossip 3 fixed", "gossip+copies 3 fixed", "valkey 3 fixed"}
+	fleets := []string{"static 3 fixed", "gossip 3 fixed", "gossip+off 3 fixed", "gossip+copies 3 fixed", "valkey 3 fixed"}
 	if *fleetFlag != "" {
 		fleets = []string{*fleetFlag}
 	}

@@ -24,7 +24,7 @@ func (c *checker) checkDeparture() {
 		return
 	}
 	for _, dead := range c.faultsAt("", done[0].at, done[0].at) {
-		if dead.kind == kill && dead.touches(f.place) && dead.at < f.at && done[0].at < dead.at+dead.lasts && !c.replicated {
+		if dead.kind == kill && dead.touches(f.place) && dead.at < f.at && done[0].at < dead.at+dead.lasts && !c.replicated() {
 			c.add(aboutCommands, "drained-beside-a-dead-node", false, done[0], dead.place)
 		}
 	}

@@ -20,7 +20,7 @@ func (c *checker) checkJob(events []event) {
 		return
 	}
 	sent, workload := tries[0].at, tries[0].key.workload()
-	mayBeLost := c.mayHaveStaleCopy(tries[0]) && c.faultsAt(tries[0].key.region(), sent, c.healed).include(wipe)
+	mayBeLost := c.mayHaveStaleCopy(tries[0]) && c.faultsAt(tries[0].key.region(), sent, c.healed).include(diskLosses...)
 	mayBeCancelled := oneOf(workload, cancelledJobs, filteredJobs)
 	switch {
 	case !mayBeCancelled && len(runs) == 0:
@@ -63,7 +63,7 @@ func (c *checker) checkFinality(events []event, submission event) {
 	}
 	final := events[i]
 	if later := filter(events, func(e event) bool { return e.ok() && e.at > final.end && e.text != final.text }); later != nil {
-		unsynced := c.faultsAt(region, final.at, final.end+0.2).include(power) || c.wasNotCopied(final)
+		unsynced := c.faultsAt(region, final.at, final.end+0.2).include(powerCuts...) || c.wasNotCopied(final)
 		fromCopy := !slices.ContainsFunc(later, func(e event) bool { return !c.mayReadOlderCopy(e, final) })
 		c.add(aboutJobs, "state-backwards", stale || unsynced || fromCopy, final, later[0])
 	}
@@ -73,7 +73,7 @@ func (c *checker) checkFinality(events []event, submission event) {
 func (c *checker) mayReadOlderCopy(e, final event) bool {
 	const reconnect = 3 // seconds
 	cutOff := func(f *fault) bool { return oneOf(f.kind, isolate, unplug) && f.at <= final.end+0.2 }
-	return c.replicated && e.text == "queued" && e.node != final.node && slices.ContainsFunc(c.faultsAt(final.node, e.at-reconnect, e.end), cutOff)
+	return c.replicated() && e.text == "queued" && e.node != final.node && slices.ContainsFunc(c.faultsAt(final.node, e.at-reconnect, e.end), cutOff)
 }
 
 func (c *checker) runsOf(region, workload string) []event {
@@ -98,13 +98,14 @@ func (c *checker) mayReorder(a, b event) bool {
 	story := ofKind(slices.Concat(c.byKey[a.key], c.byKey[b.key]), ordered, run)
 	from := min(c.byKey[a.key][0].at, c.byKey[b.key][0].at) - mergeTime
 	during := c.faultsAt(a.key.region(), from, b.at).atNodesOf(story)
-	givenUp := !c.replicated && during.long().include(kill, power, restart, leave)
-	return givenUp || during.include(partitions...) || during.include(valkeyEmpty)
+	givenUp := c.copies != inValkey && during.long().include(kill, power, restart, leave)
+	lostCopy := c.copies == atHolder && during.include(crashes...) && c.mayHaveStaleCopy(c.byKey[a.key][0])
+	return givenUp || lostCopy || during.include(partitions...) || during.include(valkeyEmpty)
 }
 
 // coversAStart reports whether a node started during a partition. It may then have found no peers, and used the whole of each limit.
 func (c *checker) coversAStart(f *fault) bool {
-	return slices.Contains(partitions, f.kind) && c.faultsAt(regionOf(f.place), f.at, f.end).include(kill, power, wipe, restart, rolling, join)
+	return slices.Contains(partitions, f.kind) && c.faultsAt(regionOf(f.place), f.at, f.end).include(kill, power, wipe, replace, restart, rolling, join)
 }
 
 // checkSharedLimit checks the busiest second, and that the last burst was about as quick as the limit allows.

@@ -51,7 +51,7 @@ func (c *checker) checkFilter(command event) {
 // missedByTakeover reports whether a node accepted a job while it was cut off from its peers and Valkey, was taken
 // over before a command, and has run the job before its return. No other node can know of such a job.
 func (c *checker) missedByTakeover(ack, command, r event) bool {
-	return c.replicated && slices.ContainsFunc(c.faultsAt(ack.node, ack.at, ack.end), func(f *fault) bool {
+	return c.replicated() && slices.ContainsFunc(c.faultsAt(ack.node, ack.at, ack.end), func(f *fault) bool {
 		return f.kind == isolate && command.at > f.at+takeoverTime && r.at < f.end
 	})
 }

@@ -14,7 +14,11 @@ func (c *checker) checkRepeats(events []event) {
 		c.add(aboutJobs, "key-three-times", len(runs) <= 1+len(faults), story)
 	}
 	if slices.ContainsFunc(runs, func(e event) bool { return e.id != runs[0].id }) {
-		c.add(aboutJobs, "key-twice", c.mayMissKey(tries) || c.mayMissKeyOfOtherRegion(tries), story)
+		excused := c.mayMissKey(tries) || c.mayMissKeyOfOtherRegion(tries)
+		if c.strict { // only a direct attempt that was in flight repeats, because it begins before it has a copy
+			excused = oneOf(tries[0].kind, proxyGet, proxyPost) && c.mayResend(runs[0], runs[1])
+		}
+		c.add(aboutJobs, "key-twice", excused, story)
 	}
 	if slices.ContainsFunc(runs, func(e event) bool { return c.shouldHaveYielded(e, events) }) {
 		c.add(aboutJobs, "duplicate-resumed", false, story)
@@ -74,7 +78,7 @@ func (c *checker) shouldHaveYielded(r event, events []event) bool {
 
 // mayResend reports whether a fault kept the sender from recording the outcome of its first request.
 func (c *checker) mayResend(first, second event) bool {
-	unrecorded := c.faultsAt(first.node, first.at, first.end).include(stall) && c.faultsAt(first.node, first.at, second.at).include(crashes...)
+	unrecorded := c.faultsAt(first.node, first.at, first.end+0.3).include(stall) && c.faultsAt(first.node, first.at, second.at).include(crashes...)
 	return unrecorded || c.wasNotCopied(first) || c.faultsAt(first.node, first.at-0.2, first.end+0.3).include(interruptions...)
 }
 
@@ -83,8 +87,12 @@ func (c *checker) mayResend(first, second event) bool {
 func (c *checker) mayHaveStaleCopy(submission event) bool {
 	region := submission.key.region()
 	since := c.faultsAt(region, submission.at, c.healed)
-	failedTogether := since.include(crashes...) && c.faultsAt(region, submission.at-5, c.healed).include(valkeyOutages...)
-	return c.replicated && (failedTogether || since.long().include(freeze, unplug, isolate))
+	copyFailed := c.faultsAt(region, submission.at-5, c.healed).include(valkeyOutages...)
+	if c.copies == atHolder { // any second fault may have been the holder's
+		copyFailed = len(c.faultsAt(region, submission.at-settleTime, c.healed)) > 1 || !c.keepsAPeer(region)
+	}
+	failedTogether := since.include(crashes...) && copyFailed
+	return c.replicated() && !c.strict && (failedTogether || since.long().include(freeze, unplug, isolate))
 }
 
 // checkPage checks one request to the site. Only a GET may be sent again, at most twice.

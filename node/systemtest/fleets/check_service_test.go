@@ -59,7 +59,7 @@ func (c *checker) asksForJobOf(e event, f *fault) bool {
 	isThere := slices.ContainsFunc(c.byKey[e.key], func(o event) bool {
 		return acceptedBy(o.id, f.place) || oneOf(o.kind, run, webhook) && f.touches(o.node)
 	})
-	restoring := f.kind == wipe && strings.Contains(e.text, "only its copy in Valkey")
+	restoring := oneOf(f.kind, wipe, replace) && strings.Contains(e.text, "only its copy")
 	return oneOf(e.kind, lookup, cancelJob) && isThere && (e.at < f.end+noticeLimit || restoring)
 }
 
@@ -68,7 +68,7 @@ const unknownKeyText = "may have a job with this idempotent_key"
 
 // isUnknownKey reports whether e is the prompt 503 for an idempotency key that only a silent peer could rule out.
 func (c *checker) isUnknownKey(e event, f *fault) bool {
-	silent := (f.kind == power || slices.Contains(partitions, f.kind)) && e.at < f.end+noticeLimit
+	silent := (slices.Contains(powerCuts, f.kind) || slices.Contains(partitions, f.kind)) && e.at < f.end+noticeLimit
 	needsLookup := oneOf(e.kind, submit, resubmit, ordered, proxyPost) && strings.Contains(e.text, unknownKeyText)
 	return silent && needsLookup && !c.hasValkey() && e.status == http.StatusServiceUnavailable && !e.slow()
 }

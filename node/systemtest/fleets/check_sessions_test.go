@@ -8,10 +8,15 @@ import (
 
 func (e event) reportsLostTranscript() bool { return strings.HasSuffix(e.text, "transcript_lost") }
 
+// mayLoseDiskTranscripts reports whether one of the faults may have taken a transcript that had no copy just then.
+func (c *checker) mayLoseDiskTranscripts(faults faultList) bool {
+	return !c.strict && !c.hasValkey() && faults.include(diskLosses...)
+}
+
 // lostStores counts the faults that can each cost a session its transcript once. A drain leaves a region's own Valkey behind.
 func (c *checker) lostStores(faults faultList) (n int) {
 	for _, f := range faults {
-		if f.kind == valkeyEmpty || f.kind == wipe && !c.hasValkey() || f.kind == drain && c.hasValkey() && !c.failover {
+		if f.kind == valkeyEmpty || c.mayLoseDiskTranscripts(faultList{f}) || f.kind == drain && c.hasValkey() && !c.failover {
 			n++
 		}
 	}

@@ -37,12 +37,14 @@ func (r report) broken() []finding {
 
 // Groups of faults that excuse the same harm.
 var (
-	crashes       = []faultKind{kill, power, wipe}
+	crashes       = []faultKind{kill, power, wipe, replace, destroy}
+	powerCuts     = []faultKind{power, replace, destroy}
+	diskLosses    = []faultKind{wipe, replace, destroy}
 	partitions    = []faultKind{freeze, unplug, isolate, oneWay}
 	absences      = slices.Concat(crashes, partitions)
 	valkeyOutages = []faultKind{valkeyCut, valkeyEmpty, freeze, unplug, isolate, sever}
 	// interruptions keep a node from recording the response to a request that it has sent.
-	interruptions = []faultKind{kill, power, wipe, freeze, unplug, egress}
+	interruptions = slices.Concat(crashes, []faultKind{freeze, unplug, egress})
 )
 
 // checker holds a history against the manual.
@@ -52,10 +54,12 @@ type checker struct {
 	history []event
 	byKey   map[key][]event
 	healed  float64
+	strict  bool // see survivesEachFault
 }
 
 func check(p plan, history []event, healed float64) report {
 	c := &checker{plan: p, history: history, healed: healed, byKey: make(map[key][]event)}
+	c.strict = p.survivesEachFault()
 	for _, e := range history {
 		if e.key != "" {
 			c.byKey[e.key] = append(c.byKey[e.key], e)
@@ -88,6 +92,7 @@ func check(p plan, history []event, healed float64) report {
 		c.checkSharedLimit(region)
 	}
 	c.checkDeparture()
+	c.checkLostMachines()
 	c.checkRecovery()
 	c.checkHealthyNodes()
 	c.measureFelt()
@@ -95,6 +100,9 @@ func check(p plan, history []event, healed float64) report {
 }
 
 func (c *checker) add(about subject, kind string, excused bool, evidence ...any) {
+	if c.strict && slices.Contains(preventedByHolder, kind) {
+		excused = false
+	}
 	c.Findings = append(c.Findings, finding{about, kind, excused, strings.TrimSpace(fmt.Sprintln(evidence...))})
 }
 

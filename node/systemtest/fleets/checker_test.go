@@ -53,7 +53,7 @@ func TestCheckerFindsBrokenPromises(t *testing.T) {
 		{"still failing", "none", "no-recovery-submit", []event{at(80, submit, j, 503, "")}},
 		{"gap", "kill ord-1 1 1", "replay-gap", []event{at(3, gap, "ord.session.1", 0, "")}},
 	} {
-		p := must(newPlan(spec{Fleet: "gossip 3 auto", Faults: c.faults}))
+		p := must(newPlan(spec{Fleet: "gossip+off 3 auto", Faults: c.faults}))
 		for _, f := range p.faults {
 			f.end = f.at + f.lasts
 		}
@@ -142,6 +142,48 @@ func TestCheckerFindsADeletedJobThatIsShownOrRuns(t *testing.T) {
 			if len(broken) != want {
 				t.Errorf("%v: got %v, want %d findings", history, broken, want)
 			}
+		}
+	}
+}
+
+func TestCheckerExcusesLessWithAHolderAndOneFaultAtATime(t *testing.T) {
+	const j = "ord.job.1"
+	at := func(second float64, kind eventKind, k key, id string) event {
+		return event{kind: kind, key: k, node: "ord-1", at: second, end: second + 0.1, status: 200, id: id}
+	}
+	ack, hook := at(10, submit, j, "a"), at(30, webhook, j, "a")
+	twice := []event{ack, at(10, run, j, "a"), at(12, submit, j, "b"), at(12, run, j, "b"), hook}
+	reordered := []event{at(70, run, "ord.order0.2", "b"), at(71, run, "ord.order0.1", "a")}
+	appended := []event{at(10, appendMessage, "ord.inbox.1", "append:w0-0")}
+	for _, c := range []struct {
+		fleet, faults, want string
+		history             []event
+	}{
+		{"gossip 3", "kill ord-1 11 5", "key-twice", twice},
+		{"gossip+off 3", "kill ord-1 11 5", "", twice},
+		{"gossip 1", "kill ord-1 11 5", "", twice},
+		{"gossip 3", "isolate ord-1 11 5", "", twice},
+		{"gossip 3", "kill ord-1 11 5; kill ord-2 20 5", "", twice},
+		{"gossip 3", "kill ord-1 11 5; kill ord-2 50 5", "key-twice", twice},
+		{"gossip 3", "kill ord-1 11 5", "", []event{ack, at(11, run, j, "a"), at(17, run, j, "a"), hook}},
+		{"gossip 3", "wipe ord-1 15 5", "run-twice", []event{ack, at(11, run, j, "a"), at(21, run, j, "a"), hook}},
+		{"gossip 3", "power ord-1 5 75", "out-of-order", reordered},
+		{"gossip+off 3", "power ord-1 5 75", "", reordered},
+		{"gossip 2", "replace ord-1 11 30", "never-ran", []event{ack}},
+		{"gossip 2", "leave ord-2 1 1; replace ord-1 41 30", "", []event{ack}},
+		{"gossip 3", "destroy ord-1 11 90", "append-lost", appended},
+		{"gossip 3", "destroy ord-1 11 90; kill ord-2 10 1", "", appended},
+		{"gossip 3", "destroy ord-2 11 90", "no-automatic-takeover", []event{at(99, takeOverNode, "", "")}},
+		{"gossip 2", "destroy ord-2 11 90", "", []event{at(99, takeOverNode, "", "")}},
+		{"gossip 3", "wipe ord-2 11 1", "loss-reported", []event{{kind: fleetFault, text: "ord-2 has returned with another disk"}}},
+	} {
+		p := must(newPlan(spec{Fleet: c.fleet + " auto", Faults: c.faults}))
+		for _, f := range p.faults {
+			f.end = f.at + f.lasts
+		}
+		broken := check(p, c.history, 110).broken()
+		if (broken == nil) != (c.want == "") || slices.ContainsFunc(broken, func(f finding) bool { return f.Kind != c.want }) {
+			t.Errorf("%s with %s: got %v, want %q", c.fleet, c.faults, broken, c.want)
 		}
 	}
 }

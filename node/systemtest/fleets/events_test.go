@@ -52,6 +52,9 @@ const (
 	stopped      eventKind = "stopped"
 	drainRequest eventKind = "drain"
 	drained      eventKind = "drained"
+	forgetNode   eventKind = "forget"
+	takeOverNode eventKind = "takeover"
+	fleetFault   eventKind = "fleet-fault"   // of aquifer fleet, after the load
 	notReady     eventKind = "not-ready"     // after the load
 	inLostStore  eventKind = "in-lost-store" // an inbox's message that was in a Valkey when the fleet lost that
 )

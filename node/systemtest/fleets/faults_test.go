@@ -12,8 +12,10 @@ type faultKind string
 // The faults of a node.
 const (
 	kill    faultKind = "kill"
-	power   faultKind = "power" // its machine is off, for at least bootTime
-	wipe    faultKind = "wipe"  // it is killed and loses its disk
+	power   faultKind = "power"   // its machine is off, for at least bootTime
+	wipe    faultKind = "wipe"    // it is killed and loses its disk
+	replace faultKind = "replace" // its machine is off, and a new one starts with its ID and an empty disk
+	destroy faultKind = "destroy" // its machine is off for good
 	restart faultKind = "restart"
 	leave   faultKind = "leave" // it stops, and returns only if it has kept work
 	reload  faultKind = "reload"
@@ -39,6 +41,17 @@ const (
 
 const bootTime = 30
 
+// leastLength returns how many seconds a fault takes at least.
+func leastLength(kind faultKind, lasts float64) float64 {
+	switch kind {
+	case power, replace:
+		return max(lasts, bootTime)
+	case destroy:
+		return failoverLimit
+	}
+	return lasts
+}
+
 // fault is one entry of a timetable.
 type fault struct {
 	kind      faultKind
@@ -63,7 +76,7 @@ func (w *world) inject(f *fault) {
 		f.place = w.siteOwner(region)
 	}
 	switch m := w.membersAt(f.place)[0]; f.kind {
-	case kill, power, wipe, restart, leave, freeze:
+	case kill, power, wipe, replace, destroy, restart, leave, freeze:
 		f.skipped = !w.takeDown(m, f)
 	case lose, cutOff, drain:
 		w.depart(f)
@@ -107,10 +120,10 @@ func (w *world) takeDown(m *member, f *fault) bool {
 		m.Thaw()
 		m.up.Store(true)
 		return true
-	case power:
+	case power, replace, destroy:
 		w.traceLog(m)
 		m.Kill(nodetest.PowerCut)
-		sleep(max(down, bootTime))
+		sleep(leastLength(kind, down))
 		w.resetConnections(m)
 	case kill, wipe:
 		w.traceLog(m)
@@ -122,22 +135,38 @@ func (w *world) takeDown(m *member, f *fault) bool {
 		}
 		sleep(down)
 	}
-	if kind == wipe {
+	if kind == destroy {
+		w.giveUp(m)
+		return true
+	}
+	if oneOf(kind, wipe, replace) {
 		w.mu.Lock()
 		m.Disk = nodetest.NewDisk()
 		w.mu.Unlock()
 	}
 	if f.newID {
-		w.replace(m, w.membersAt(f.successor)[0])
+		w.passVolume(m, w.membersAt(f.successor)[0])
 	} else {
 		w.start(m)
 	}
 	return true
 }
 
-// replace starts a node on the volume of another, and waits until it has inherited the jobs. If it cannot tell that it is no clone, the
-// operator adopts them, as the manual says.
-func (w *world) replace(old, successor *member) {
+// giveUp forgets a node that is gone, as the manual says. If its jobs still wait, the operator first takes them over.
+func (w *world) giveUp(gone *member) {
+	for limit := w.now() + 120; w.now() < limit; sleep(5) {
+		for _, m := range w.running(gone.region()) {
+			if w.record(w.roundTrip(m, request{kind: forgetNode, method: "POST", path: "/cluster/forget/" + gone.Name})).ok() {
+				return
+			}
+			w.record(w.roundTrip(m, request{kind: takeOverNode, method: "POST", path: "/cluster/takeover/" + gone.Name}))
+		}
+	}
+}
+
+// passVolume starts a node on the volume of another, and waits until it has inherited the jobs. If it cannot tell that it
+// is no clone, the operator adopts them, as the manual says.
+func (w *world) passVolume(old, successor *member) {
 	w.mu.Lock()
 	old.Disk, successor.Disk = successor.Disk, old.Disk
 	w.mu.Unlock()

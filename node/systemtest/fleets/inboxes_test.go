@@ -179,7 +179,7 @@ func (c *checker) checkInbox(events []event) {
 		writer, _, _ := strings.Cut(e.id, "-")
 		switch at := slices.Index(history, e.id); {
 		case at < 0:
-			c.add(aboutSessions, "append-lost", wasInLostStore(e.id), e)
+			c.add(aboutSessions, "append-lost", wasInLostStore(e.id) || c.mayLoseDiskTranscripts(during), e)
 		case at < last[writer]:
 			c.add(aboutSessions, "append-reordered", emptied || split, e, history)
 		default:
@@ -188,7 +188,7 @@ func (c *checker) checkInbox(events []event) {
 	}
 	if accepted := filter(ofKind(events, inboxJob), event.ok); accepted != nil && results == 0 {
 		isResult := func(e event) bool { return strings.HasPrefix(e.id, "job:") }
-		lostJob := emptied && during.include(wipe) // its disk and its copy
+		lostJob := emptied && during.include(diskLosses...) // its disk and its copy
 		excused := lostJob || slices.ContainsFunc(ofKind(events, inLostStore), isResult)
 		c.add(aboutSessions, "result-lost", excused, accepted[0], history)
 	}

@@ -108,8 +108,12 @@ func (w *world) environment(m *member) []string {
 	case "valkey":
 		env = append(env, "AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true", "AQUIFER_REMOTE_RESULT_ENABLED=true")
 	}
-	if w.replicated {
+	switch w.copies {
+	case atHolder:
+	case inValkey:
 		env = append(env, "AQUIFER_REPLICATION=valkey", "AQUIFER_REPLICATION_KEYS="+strings.Repeat("k", 32))
+	case nowhere:
+		env = append(env, "AQUIFER_REPLICATION=off")
 	}
 	if w.failover {
 		env = append(env, "AQUIFER_REGION_FAILOVER=jobs", "AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true", "AQUIFER_CLUSTER_VALKEY_PREFIX="+m.region())

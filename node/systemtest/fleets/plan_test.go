@@ -3,6 +3,7 @@ package fleets
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -29,14 +30,23 @@ func (s spec) String() string {
 // plan is a complete spec, parsed.
 type plan struct {
 	spec
-	provider   string
-	replicated bool
-	failover   bool // the regions share the first one's Valkey, and take each other's jobs
-	regions    []string
-	sizes      map[string]int // nodes by region, without those that join later
-	site       string         // auto, fixed or spill
-	faults     []*fault
+	provider string
+	copies   copyPlace
+	failover bool // the regions share the first one's Valkey, and take each other's jobs
+	regions  []string
+	sizes    map[string]int // nodes by region, without those that join later
+	site     string         // auto, fixed or spill
+	faults   []*fault
 }
+
+// copyPlace is where the nodes keep the second copies of their jobs.
+type copyPlace int
+
+const (
+	atHolder copyPlace = iota // the default
+	inValkey
+	nowhere
+)
 
 func newPlan(s spec) (plan, error) {
 	p := plan{spec: s, sizes: make(map[string]int)}
@@ -60,7 +70,9 @@ func newPlan(s spec) (plan, error) {
 // hasBacklog reports whether a backlog stands in the first region throughout the run.
 func (p *plan) hasBacklog() bool { return p.Seed%3 == 0 }
 
-func (p *plan) hasValkey() bool { return p.provider == "valkey" || p.replicated }
+func (p *plan) hasValkey() bool { return p.provider == "valkey" || p.copies == inValkey }
+
+func (p *plan) replicated() bool { return p.copies != nowhere }
 
 // valkeyRegion returns the region whose Valkey a node uses.
 func (p *plan) valkeyRegion(m *member) string {
@@ -91,9 +103,17 @@ func (p *plan) parseFleet() error {
 	if _, err := fmt.Sscan(p.Fleet, &membership, &sizes, &p.site); err != nil {
 		return fmt.Errorf("want a membership, the regions' sizes and a site: %w", err)
 	}
-	membership, p.failover = strings.CutSuffix(membership, "+failover")
-	p.provider, p.replicated = strings.CutSuffix(membership, "+copies")
-	p.replicated = p.replicated || p.failover
+	var option string
+	p.provider, option, _ = strings.Cut(membership, "+")
+	switch option {
+	case "":
+	case "off":
+		p.copies = nowhere
+	case "copies", "failover":
+		p.copies, p.failover = inValkey, option == "failover"
+	default:
+		return fmt.Errorf("the membership's option must be off, copies or failover, got %q", option)
+	}
 	if !oneOf(p.provider, "static", "gossip", "valkey") {
 		return fmt.Errorf("the membership must be static, gossip or valkey, got %q", p.provider)
 	}
@@ -170,8 +190,8 @@ func (p *plan) nodeFaults() []faultKind {
 	if p.provider != "static" {
 		kinds = append(kinds, leave)
 	}
-	if p.replicated {
-		kinds = append(kinds, wipe)
+	if p.replicated() {
+		kinds = append(kinds, diskLosses...)
 	}
 	return kinds
 }
@@ -200,7 +220,7 @@ func drawFleet(seed uint64) string {
 	for range pick(r, 0, 0, 0, 0, 1, 1, 2) {
 		sizes = append(sizes, pick(r, "1", "1", "2", "2", "3")) // these get few faults, and even an idle node costs CPU time
 	}
-	membership := pick(r, "static", "gossip", "gossip", "gossip+copies", "valkey", "valkey+copies")
+	membership := pick(r, "static", "gossip", "gossip", "gossip", "valkey") + pick(r, "", "", "", "", "+copies", "+off")
 	return fmt.Sprint(membership, " ", strings.Join(sizes, ","), " ", pick(r, "auto", "fixed", "spill"))
 }
 
@@ -210,18 +230,44 @@ func (p *plan) drawFaults() string {
 		return p.drawDeparture(r)
 	}
 	kinds := slices.Concat(p.nodeFaults(), p.regionFaults(), []faultKind{kill, restart}) // the two commonest count twice
+	count, inTurn := 1+r.IntN(5), r.IntN(2) == 0
+	if inTurn {
+		count = pick(r, 1, 1, 2)
+		kinds = filter(kinds, func(k faultKind) bool { return !slices.Contains(beyondOneMachine, k) })
+		kinds = append(kinds, filter(p.nodeFaults(), func(k faultKind) bool { return slices.Contains(crashes, k) })...)
+	}
 	var lines []string
-	at, ids := 15.0, rand.New(rand.NewPCG(p.Seed, 3))
-	for range 1 + r.IntN(5) {
-		kind := pick(r, kinds...)
+	at, ids, left := 15.0, rand.New(rand.NewPCG(p.Seed, 3)), maps.Clone(p.sizes)
+	for range count {
+		kind, lasts := pick(r, kinds...), pick(r, 1.0, 3, 3, 8, 8, 20, 20, 40, 70)
 		place := pick(r, p.regions[0], p.regions[0], pick(r, p.regions...))
+		kind = p.survivable(kind, left[place])
+		if oneOf(kind, leave, destroy) {
+			left[place]--
+		}
 		if slices.Contains(p.nodeFaults(), kind) {
 			place = nodeName(place, r.IntN(p.sizes[place]))
 		}
-		lines = append(lines, fmt.Sprintf("%s %s %.1f %d", p.drawNewID(ids, kind), place, at+r.Float64(), pick(r, 1, 3, 3, 8, 8, 20, 20, 40, 70)))
-		at += pick(r, 1.0, 4, 10, 20)
+		if slices.Contains(crashes, kind) && r.IntN(3) == 0 {
+			lasts = pick(r, 58.0, 63, 75, 100) // it returns during its takeover, or after it
+		}
+		lines = append(lines, fmt.Sprintf("%s %s %.1f %.0f", p.drawNewID(ids, kind), place, at+r.Float64(), lasts))
+		if inTurn {
+			at += leastLength(kind, lasts) + settleTime + 10
+		} else {
+			at += pick(r, 1.0, 4, 10, 20)
+		}
 	}
 	return strings.Join(lines, "; ")
+}
+
+// survivable replaces the loss of a disk with a power cut if no node of the region could get its data back.
+func (p *plan) survivable(kind faultKind, nodes int) faultKind {
+	needsPeer := kind == destroy || p.copies == atHolder && slices.Contains(diskLosses, kind)
+	if needsPeer && nodes < 2 {
+		return power
+	}
+	return kind
 }
 
 func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }

@@ -112,6 +112,12 @@ func (w *world) audit() {
 		sleep(0.005)
 	}
 	readers.Wait()
+	for _, m := range w.running("")[:1] {
+		health, _ := m.operator.FleetHealth(context.Background()) // a node that does not respond is not ready either
+		for _, text := range health.Faults {
+			w.record(event{kind: fleetFault, node: m.Name, at: w.now(), text: text})
+		}
+	}
 	for _, m := range w.running("") {
 		if !m.ready.Load() {
 			w.record(event{kind: notReady, node: m.Name, at: w.now()})
