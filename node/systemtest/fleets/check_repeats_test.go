@@ -18,7 +18,7 @@ func (c *checker) checkRepeats(events []event) {
 		if c.strict { // only a direct attempt that was in flight repeats, because it begins before it has a copy
 			excused = oneOf(tries[0].kind, proxyGet, proxyPost) && c.mayResend(runs[0], runs[1])
 		}
-		c.add(aboutJobs, "key-twice", excused, story)
+		c.add(aboutJobs, "key-twice", excused || c.passedStalledNode(tries[0], runs), story)
 	}
 	if slices.ContainsFunc(runs, func(e event) bool { return c.shouldHaveYielded(e, events) }) {
 		c.add(aboutJobs, "duplicate-resumed", false, story)
@@ -54,6 +54,13 @@ func (c *checker) mayMissKey(tries []event) bool {
 	since := c.faultsAt(first.key.region(), first.at, end)
 	merging := c.provider == "gossip" && c.faultsAt(first.key.region(), first.at-mergeTime, end).include(partitions...)
 	return withoutValkey && (since.include(absences...) || merging || c.stoppedWithoutAPeer(first.key.region(), since))
+}
+
+// passedStalledNode reports whether the first try of a GET to /proxy still waited for a stalled disk when its retry ran.
+// A request that is safe to repeat does not wait for a peer that cannot read its store.
+func (c *checker) passedStalledNode(first event, runs []event) bool {
+	last := runs[len(runs)-1]
+	return first.kind == proxyGet && !first.ok() && c.faultsAt(last.node, first.at, runs[0].at).include(stall)
 }
 
 // mergeTime is how many seconds the sides of a gossip cluster may take to merge after a partition.
