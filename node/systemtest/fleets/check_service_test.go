@@ -48,7 +48,8 @@ func (c *checker) checkHealthyNodes() {
 			continue
 		}
 		if f := recent[0]; !f.touches(e.node) && e.at > f.at+noticeLimit {
-			excused := c.isUnknownKey(e, f) || c.waitsForSickNode(e, f) || c.isBeingWritten(e, f) || c.asksForJobOf(e, f)
+			excused := c.isUnknownKey(e, f) || c.waitsForSickNode(e, f) || c.isBeingWritten(e, f) || c.asksForJobOf(e, f) ||
+				c.repeatsHeldJob(e, f)
 			c.add(aboutService, "healthy-node-"+string(e.kind), excused, e)
 		}
 	}
@@ -61,6 +62,12 @@ func (c *checker) asksForJobOf(e event, f *fault) bool {
 	})
 	restoring := oneOf(f.kind, wipe, replace) && strings.Contains(e.text, "only its copy")
 	return oneOf(e.kind, lookup, cancelJob) && isThere && (e.at < f.end+noticeLimit || restoring)
+}
+
+// repeatsHeldJob reports whether e is the prompt 503 for the key of a job that a node with a new ID has yet to inherit.
+func (c *checker) repeatsHeldJob(e event, f *fault) bool {
+	isHeld := f.newID && e.at > f.at+f.lasts && e.at < f.end && faultList{f}.atNodesOf(c.byKey[e.key]) != nil
+	return isHeld && !e.slow() && strings.Contains(e.text, "another node is accepting a job")
 }
 
 // unknownKeyText is part of the error of a key lookup without a result.
