@@ -97,7 +97,7 @@ func (w *peerWiring) addCensus(ctx context.Context) error {
 	var self atomic.Pointer[census.Entry]
 	self.Store(&census.Entry{
 		ID: t.ID, Region: t.Region, Address: w.cfg.Cluster.self().Address, StartedAt: time.Now().UnixMilli(), Unreplicated: w.storage.replicator == nil,
-		Protocol: protocol.Current, Store: storeID,
+		Protocol: protocol.Current, Store: storeID, CopiesTranscripts: w.sockets.copies != nil,
 	})
 	t.Self = func() census.Entry {
 		e := *self.Load()
@@ -137,6 +137,9 @@ func (w *peerWiring) countTranscripts(e census.Entry) (all, uncopied int) {
 		return 0, 0
 	}
 	all = w.sockets.transcripts.Counted()
+	if w.sockets.copies != nil {
+		return all, w.sockets.copies.Ward.Uncopied(all)
+	}
 	return all, all
 }
 

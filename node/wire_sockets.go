@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/erasure"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/sessions"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/transcriptcopy"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/load"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/sockets"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -38,7 +40,8 @@ type socketParts struct {
 	transcriptsUntil atomic.Int64
 	// checkTranscripts sets transcriptsUntil while their store is open. It is nil if there can be none.
 	checkTranscripts func()
-	transcripts      *sockets.Store // nil without WebSockets
+	transcripts      *sockets.Store         // nil without WebSockets
+	copies           *transcriptcopy.Copies // nil unless they have copies at a holder
 	sessions         erasure.Sessions
 }
 
@@ -60,11 +63,12 @@ type socketWiring struct {
 }
 
 // build registers the WebSocket proxy and its transcript store, if they are enabled.
-func (w *socketWiring) build(context.Context) error {
+func (w *socketWiring) build(ctx context.Context) error {
 	c := w.cfg.WebSocket
 	if !c.Enabled {
 		w.limits.answers = func(string, string, time.Time) int { return 0 }
 		w.register(feature{Name: "transcripts", Routes: new(transcripts.Reader).Routes()}) // they respond with 404
+		w.addTranscriptCopies(nil)
 		return nil
 	}
 	s := &sockets.Store{NodeID: w.cfg.memberID(), Gate: w.storage.gate, MaxBytes: max(w.dbLimit(), 0), Space: w.diskSpace}
@@ -88,7 +92,10 @@ func (w *socketWiring) build(context.Context) error {
 		Logger:      w.deps.Logger, Registerer: w.deps.Registry,
 	}
 	cfg.MaxHeld, cfg.MaxAnswerWait = w.cfg.maxHeld(cfg.MaxClients), seconds(c.DrainAnswerSeconds)
-	moves, routing := w.newSessionService(s)
+	moves, routing, err := w.newSessionService(ctx, s)
+	if err != nil {
+		return err
+	}
 	cfg.Cluster = routing
 	if w.memoryLimit() > 0 {
 		cfg.Memory = w.storage.gate
@@ -97,10 +104,11 @@ func (w *socketWiring) build(context.Context) error {
 		cfg.SessionContext = w.models.confineSessions(c.DefaultUpstream)
 	}
 	server := websocket.New(cfg)
+	w.addTranscriptCopies(moves)
 	if moves != nil {
 		w.addSessionMoves(moves, server)
 	}
-	w.sessions = erasure.Sessions{Catalog: recorded, Server: server}
+	w.sessions = erasure.Sessions{Catalog: recorded, Delete: server.DeleteTranscript, Copies: w.copiesToErase}
 	w.addTranscriptRoutes(recorded, s.Disk != nil, server)
 	w.limits.answers = func(host, member string, since time.Time) int { return w.answersOf(server, host, member, since) }
 	w.siteSessions = w.siteSessionLimits()
@@ -132,9 +140,9 @@ func (w *socketWiring) siteSessionLimits() *sitesession.Limits {
 }
 
 // newSessionService returns the service that finds and moves transcripts. It is nil if no other store can have any.
-func (w *socketWiring) newSessionService(s *sockets.Store) (*sessions.Service, *websocket.Cluster) {
+func (w *socketWiring) newSessionService(ctx context.Context, s *sockets.Store) (*sessions.Service, *websocket.Cluster, error) {
 	if w.peers.failover == nil && w.peers.cluster == nil {
-		return nil, nil
+		return nil, nil, nil
 	}
 	c := sessions.Config{
 		NodeID: w.cfg.memberID(), Region: w.cfg.Regions.Self, Members: sessions.Alone{}, Regions: sessions.Alone{},
@@ -146,6 +154,13 @@ func (w *socketWiring) newSessionService(s *sockets.Store) (*sessions.Service, *
 		c.Catalog = s.Disk
 		c.Disk = s.Room
 		c.Moves = len(w.cfg.Cluster.PeerSecret) > 0
+		c.Copies, c.Records = w.copies, w.storage.pairs
+		if local, ok := w.storage.local.(identified); ok {
+			var err error
+			if c.DiskID, err = local.Identity(ctx); err != nil {
+				return nil, nil, fmt.Errorf("read store identity: %w", err)
+			}
+		}
 	} else {
 		c.Finder = s.Valkey.Finder()
 		c.Catalog = s.Valkey
@@ -170,7 +185,7 @@ func (w *socketWiring) newSessionService(s *sockets.Store) (*sessions.Service, *
 	if w.peers.failover != nil && s.Disk != nil {
 		w.peers.failover.Transcripts = service.DrainProgress
 	}
-	return service, &websocket.Cluster{Owner: service.Owner, Apply: service.Apply, Dial: dial}
+	return service, &websocket.Cluster{Owner: service.Owner, Apply: service.Apply, Dial: dial}, nil
 }
 
 // addSessionMoves registers the service.

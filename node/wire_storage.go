@@ -25,6 +25,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/admit"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/resultroom"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/holder"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/idempotency"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
@@ -41,6 +42,7 @@ type storageParts struct {
 	pairs        store.KeyValues         // local, or nil if it keeps only jobs
 	replicator   *replication.Replicator // nil without replication
 	superseded   context.Context         // ends when another process has started with this node's ID
+	holders      holder.Roster           // nil unless the copies are on a peer
 	recovery     recovery.Policy
 	history      job.History         // zero unless the store can make room
 	shared       *idempotency.Shared // nil without a shared idempotency store

@@ -58,6 +58,10 @@ func (w *socketWiring) addDiskTranscripts(s *sockets.Store, c pebblelog.Config) 
 		c.Retention.MaxBytes = min(cmp.Or(c.Retention.MaxBytes, share), share)
 	}
 	c.Full, c.Room = func() bool { return s.CheckDisk() != nil }, s.DiskRoom
+	w.copies = w.newTranscriptCopies(s, c)
+	if w.copies != nil {
+		c.Follower = w.copies.Ward
+	}
 	s.Disk = pebblelog.New(c)
 	w.register(feature{
 		Name: "transcript store", Run: s.Disk.Run, Usage: s.Disk.Usage, Spare: s.SpareBytes, Diagnose: s.Diagnose,

@@ -33,6 +33,9 @@ func (w *socketWiring) addTranscriptRoutes(s transcript.Store, onDisk bool, serv
 	if w.peers.cluster != nil && onDisk {
 		reader.Peers, reader.SelfID = w.peers.cluster, w.cfg.Cluster.SelfID
 	}
+	if w.copies != nil {
+		reader.Copies = w.copies
+	}
 	if !onDisk {
 		reader.Migrating = w.transcripts.Migration.Active
 		reader.MembersWithDisks = func() []string {

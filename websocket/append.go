@@ -31,6 +31,8 @@ type Change struct {
 	Retires bool `cbor:"9,keyasint,omitempty"`
 	// OtherHost is listed as having a transcript of its own, unless it is the session's host.
 	OtherHost string `cbor:"12,keyasint,omitempty"`
+	// Incomplete adds a marker, because the session has had messages that this transcript lacks.
+	Incomplete bool `cbor:"13,keyasint,omitempty"`
 }
 
 // RetiredPrefix is in no host's name.
@@ -38,7 +40,7 @@ const RetiredPrefix = " "
 
 // Writes reports whether the change does more than look.
 func (c *Change) Writes() bool {
-	return c.MessageID != "" || c.Host != "" || c.OtherHost != "" || c.Starts
+	return c.MessageID != "" || c.Host != "" || c.OtherHost != "" || c.Starts || c.Incomplete
 }
 
 // Applied is the result of a Change.
@@ -53,6 +55,12 @@ type Applied struct {
 	Overload *OverloadError `cbor:"5,keyasint,omitempty"`
 	// OtherHosts are those that Change.OtherHost has listed. Only a change that just looks returns them.
 	OtherHosts []string `cbor:"12,keyasint,omitempty"`
+}
+
+// HostOf returns Applied.Host for a transcript's Connections.
+func HostOf(connections string) string {
+	host, _ := session.HostsOf(connections)
+	return host
 }
 
 // Error implements error.
@@ -125,7 +133,7 @@ func (s *Server) prepare(ctx context.Context, c Change) (Applied, error) {
 		if c.Retires && done.Host == c.Host {
 			b.Swap.New = session.WithHosts(state.Connections, RetiredPrefix+c.Host, others)
 		}
-		if c.Lost && state.Newest == 0 {
+		if c.Incomplete || (c.Lost && state.Newest == 0) {
 			why := protocol.Envelope{Reason: protocol.ReasonTranscriptLost}
 			b.Entries = append(b.Entries, transcript.Marker(why, time.Now()))
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
 
 const (
@@ -99,6 +100,10 @@ func (c *committer) commit(f func(*txn) error) error {
 	unwritable := cmp.Or(c.failure, c.db.checkStall())
 	c.setUnwritable(unwritable != nil)
 	err := f(t)
+	var update *transcriptmove.Update
+	if err == nil {
+		update, err = t.update(c.cfg.Follower)
+	}
 	switch {
 	case err != nil, t.batch.Empty():
 	case unwritable != nil:
@@ -114,6 +119,9 @@ func (c *committer) commit(f func(*txn) error) error {
 	if failure := c.db.fs.Failure(); failure != nil {
 		c.fail(failure)
 		return failure
+	}
+	if update != nil && err == nil {
+		c.cfg.Follower.Follow(*update)
 	}
 	if t.deleted && err == nil {
 		c.db.purges.Deleted()

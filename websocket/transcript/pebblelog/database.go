@@ -41,6 +41,7 @@ type database struct {
 	onePurge sync.Mutex
 	// history is a random number, which differs each time that a database is opened.
 	history uint64
+	commits uint64 // of this history, as transcriptmove.Stamp counts them; belongs to the committer
 	cache   cache
 
 	compactions   compaction.Scheduler

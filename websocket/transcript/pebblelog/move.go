@@ -2,6 +2,7 @@ package pebblelog
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
@@ -57,9 +58,9 @@ func (m mover) Find(ctx context.Context, keys []transcript.Key) ([]transcriptmov
 			}
 			left := h.Move.LeftUntil > milliseconds(t.now)
 			if left || h.isWritable(t.now) || h.isMoving(t.now) && !h.Move.Arriving {
-				found = append(found, transcriptmove.Copy{
-					Version: t.versionOf(h), Key: key, InUse: m.store.inUse(key), Moving: h.isMoving(t.now), Left: left,
-				})
+				c := t.describe(key, h)
+				c.InUse, c.Moving, c.Left = m.store.inUse(key), h.isMoving(t.now), left
+				found = append(found, c)
 			}
 		}
 		return found, nil
@@ -70,16 +71,32 @@ func (m mover) Find(ctx context.Context, keys []transcript.Key) ([]transcriptmov
 func (m mover) List(ctx context.Context) ([]transcriptmove.Copy, error) {
 	var all []transcriptmove.Copy
 	err := m.store.walk(ctx, func(t *txn, s sessionKey, h head, session string) error {
-		key := transcript.Key(s)
-		all = append(all, transcriptmove.Copy{
-			Version: t.versionOf(h), Key: key, InUse: m.store.inUse(key), Session: session, OfferedTo: h.Move.OfferedTo,
-		})
+		c := t.describe(transcript.Key(s), h)
+		c.InUse, c.Session, c.OfferedTo, c.Behind = m.store.inUse(c.Key), session, h.Move.OfferedTo, h.Copy.Behind
+		all = append(all, c)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	return all, nil
+}
+
+func (t *txn) describe(key transcript.Key, h head) transcriptmove.Copy {
+	return transcriptmove.Copy{Version: t.versionOf(h), Key: key, Newest: h.Newest, Jumps: h.Jumps}
+}
+
+// headsOf precedes the deletion of several transcripts, because each read after a range deletion is slow.
+func (t *txn) headsOf(keys iter.Seq[transcript.Key]) (map[transcript.Key]head, error) {
+	heads := make(map[transcript.Key]head)
+	for key := range keys {
+		h, err := t.headOf(key)
+		if err != nil {
+			return nil, err
+		}
+		heads[key] = h
+	}
+	return heads, nil
 }
 
 func (t *txn) headOf(key transcript.Key) (h head, _ error) {

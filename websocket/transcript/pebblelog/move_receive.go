@@ -14,6 +14,7 @@ import (
 
 // Accept implements transcriptmove.Store.
 func (m mover) Accept(ctx context.Context, parts []transcriptmove.Part, room bool) ([]bool, error) {
+	defer m.store.awaitCopy(ctx) // the sender deletes its copy next
 	return callKey(ctx, m.store, sessionKey{}, func(t *txn, _ sessionKey) (stored []bool, err error) {
 		stored = make([]bool, len(parts))
 		for i, part := range parts {
@@ -36,16 +37,30 @@ func (m mover) Drop(ctx context.Context, key transcript.Key, copied protocol.Cur
 	})
 }
 
+// Retire implements transcriptmove.Store.
+func (m mover) Retire(ctx context.Context, key transcript.Key, branch uint64, copied protocol.Cursor) (bool, error) {
+	return callKey(ctx, m.store, sessionKey(key), func(t *txn, s sessionKey) (bool, error) {
+		h, err := t.headOf(key)
+		if err != nil || h.Expires == 0 || t.versionOf(h).Branch() != branch || copied != h.bounds().At(h.Newest) {
+			return false, err
+		}
+		m.store.notify(key, new(transcript.Batch))
+		return true, t.leave(s, h)
+	})
+}
+
 // accept stores one part. All parts of one version come from the same records, so a repeated one does no harm.
 func (t *txn) accept(part transcriptmove.Part, room, inUse bool) (stored bool, _ error) {
 	old, err := t.headOf(part.Key)
 	s, sameEpoch := sessionKey(part.Key), old.Epoch == part.Epoch
 	continues := sameEpoch && old.Move.Count == part.Moves && old.Move.Arriving
-	conflicts := !sameEpoch && old.Expires > milliseconds(t.now)
+	exists, branch := old.Expires > milliseconds(t.now), t.versionOf(old).Branch()
 	switch {
 	case err != nil:
 		return false, err
-	case conflicts: // either transcript may have appended events that the other lacks
+	case exists && (!sameEpoch || part.Branch() != branch): // either may have appended events that the other lacks
+		return false, nil
+	case sameEpoch && part.Branch() < branch && old.Move.LeftUntil > 0: // likewise, for the one that has left
 		return false, nil
 	case sameEpoch && old.Move.Count >= part.Moves && !continues:
 		return true, nil

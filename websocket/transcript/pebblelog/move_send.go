@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/fxamacker/cbor/v2"
@@ -28,14 +29,20 @@ type offer struct {
 func (m mover) Offer(ctx context.Context, to string, list []transcriptmove.Position) ([]transcriptmove.Part, []transcriptmove.Position, error) {
 	o, err := callKey(ctx, m.store, sessionKey{}, func(t *txn, _ sessionKey) (o offer, err error) {
 		o = offer{to: to, rest: list}
-		for err == nil && len(o.rest) > 0 && len(o.parts) < listPage && o.bytes < offerBytes {
-			next := o.rest[0]
-			o.rest = o.rest[1:]
-			err = o.add(t, next, m.store.inUse(next.Key))
-		}
+		err = o.fill(func(at transcriptmove.Position) error { return o.add(t, at, m.store.inUse(at.Key)) })
 		return o, err
 	})
 	return o.parts, o.rest, err
+}
+
+// fill passes the first transcripts of o.rest to add, until the offer is full.
+func (o *offer) fill(add func(transcriptmove.Position) error) (err error) {
+	for n := 0; err == nil && len(o.rest) > 0 && n < listPage && o.bytes < offerBytes; n++ {
+		next := o.rest[0]
+		o.rest = o.rest[1:]
+		err = add(next)
+	}
+	return err
 }
 
 // add marks one transcript, and reads as much of it as fits.
@@ -46,29 +53,36 @@ func (o *offer) add(t *txn, at transcriptmove.Position, inUse bool) error {
 	if err != nil || !free && !offered {
 		return err
 	}
-	s, sent := sessionKey(at.Key), h
+	sent := h
 	sent.Move = move{Count: h.Move.Count + 1}
-	part := transcriptmove.Part{Version: t.versionOf(sent), Key: at.Key, First: first, Repeated: first && offered}
-	if first {
-		at.From = s.prefix(0)
-	}
-	next, err := o.read(t, &part, at.From)
-	if next != nil {
-		o.rest = slices.Concat([]transcriptmove.Position{{Key: at.Key, From: next}}, o.rest)
-	} else if err == nil {
+	err = o.addPart(t, at, sent, first && offered)
+	h.Move.OfferedTo, h.Move.ClosedUntil = o.to, milliseconds(t.now.Add(transcriptmove.AbsenceLimit))
+	return errors.Join(err, t.set(sessionKey(at.Key).prefix(kindHead), &h))
+}
+
+// addPart reads as much of a transcript as fits. sent is the head that the receiver gets.
+func (o *offer) addPart(t *txn, at transcriptmove.Position, sent head, repeated bool) error {
+	part := transcriptmove.Part{Version: t.versionOf(sent), Key: at.Key, First: at.From == nil, Repeated: repeated}
+	complete, err := o.read(t, &part, at.From)
+	if complete && err == nil {
 		part.Head, err = cbor.Marshal(&sent)
 	}
 	o.parts = append(o.parts, part)
-	h.Move.OfferedTo, h.Move.ClosedUntil = o.to, milliseconds(t.now.Add(transcriptmove.AbsenceLimit))
-	return errors.Join(err, t.set(s.prefix(kindHead), &h))
+	return err
 }
 
-// read fills a part with the records from a key on. It returns the first key that did not fit, or nil.
-func (o *offer) read(t *txn, part *transcriptmove.Part, from []byte) (next []byte, err error) {
+// read fills a part with the records from a key on, or from the start if that is nil. It puts the first record that does not
+// fit at the start of o.rest.
+func (o *offer) read(t *txn, part *transcriptmove.Part, from []byte) (complete bool, err error) {
 	s := sessionKey(part.Key)
+	if from == nil {
+		from = s.prefix(0)
+	}
+	complete = true
 	err = t.scan(from, s.prefix(0xff), func(key, value []byte) (bool, error) {
 		if o.bytes >= offerBytes {
-			next = bytes.Clone(key)
+			complete = false
+			o.rest = slices.Concat([]transcriptmove.Position{{Key: part.Key, From: bytes.Clone(key)}}, o.rest)
 			return false, nil
 		}
 		if within := key[1+len(s):]; within[0] != kindHead {
@@ -77,23 +91,19 @@ func (o *offer) read(t *txn, part *transcriptmove.Part, from []byte) (next []byt
 		}
 		return true, nil
 	})
-	return next, err
+	return complete, err
 }
 
 // Settle implements transcriptmove.Store.
 func (m mover) Settle(ctx context.Context, stored map[transcript.Key]bool) error {
 	_, err := callKey(ctx, m.store, sessionKey{}, func(t *txn, _ sessionKey) (_ struct{}, err error) {
-		heads := make(map[transcript.Key]head) // all are read first, because each read after a range deletion is slow
-		for key := range stored {
-			if heads[key], err = t.headOf(key); err != nil {
-				return struct{}{}, err
-			}
-		}
+		heads, err := t.headsOf(maps.Keys(stored))
 		for key, h := range heads {
 			err = errors.Join(err, t.endOffer(sessionKey(key), h, stored[key]))
 		}
 		return struct{}{}, err
 	})
+	m.store.awaitCopy(ctx)
 	return err
 }
 

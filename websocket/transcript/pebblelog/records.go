@@ -9,6 +9,8 @@ import (
 
 // The keyspace. Values are CBOR, and a field number is never reused.
 //
+//	'f'                           transcriptmove.TargetState, in a store of copies
+//	'h' history                   the number of the last commit that a follower got in that history, in 8 bytes
 //	't' session 'c' message_id    command; for an entry of a Unique batch, the ID is preceded by 0xff and the type
 //	't' session 'e' seq           entry
 //	't' session 'h'               head
@@ -16,6 +18,8 @@ import (
 //	'u' user session              nothing: the index of users; user is head.User
 //	'x' time session              nothing: the session may have expired at that time
 const (
+	keyTargetState   = 'f'
+	prefixCommits    = 'h'
 	prefixTranscript = 't'
 	prefixUser       = 'u'
 	prefixExpiry     = 'x'
@@ -53,6 +57,10 @@ func (s sessionKey) expiry(at uint64) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{prefixExpiry}, at), s[:]...)
 }
 
+func commitsKey(history uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte{prefixCommits}, history)
+}
+
 // head is the state of one transcript. The zero head means that there is none.
 type head struct {
 	Epoch  uint64 `cbor:"1,keyasint"`
@@ -84,7 +92,8 @@ type head struct {
 	Tenant transcript.Tenant `cbor:"23,keyasint,omitempty"`
 	Read   uint64            `cbor:"24,keyasint,omitempty"`
 	// User is the userHash under which the index has the transcript, or 0.
-	User uint64 `cbor:"25,keyasint,omitempty"`
+	User uint64    `cbor:"25,keyasint,omitempty"`
+	Copy copyState `cbor:"26,keyasint,omitzero"`
 }
 
 func (h head) bounds() transcript.Bounds {

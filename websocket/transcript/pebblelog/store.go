@@ -4,6 +4,8 @@
 // results afterwards, so nothing is visible before it is durable. The database is created on first use. After a disk error
 // it is closed and opened again, which recovers everything that was acknowledged. While the disk takes no writes, it is
 // open only for reading.
+//
+// A second store on another node can keep a copy of each transcript: see copy_source.go and copy_target.go.
 package pebblelog
 
 import (
@@ -36,6 +38,8 @@ type Config struct {
 	// Room returns the disk space that the transcripts may take now. Near it, the store trims them as transcript.MakeRoom
 	// describes. Nil means no limit.
 	Room func() transcript.Room
+	// Follower, if not nil, gets every change, and delays the calls that make or read one until it has copied that.
+	Follower transcriptmove.Follower
 	// Logger may be nil.
 	Logger *slog.Logger
 }
@@ -122,6 +126,7 @@ func call[T any](ctx context.Context, s *Store, session string, f func(*txn, ses
 	return callKey(ctx, s, sessionKey(transcript.KeyOf(session)), f)
 }
 
+// callKey is call for a key. The zero key is for operations that show no entries, and so need not wait for their copies.
 func callKey[T any](ctx context.Context, s *Store, key sessionKey, f func(*txn, sessionKey) (T, error)) (T, error) {
 	var result, none T
 	var refusal error // concerns only this operation
@@ -139,12 +144,21 @@ func callKey[T any](ctx context.Context, s *Store, key sessionKey, f func(*txn, 
 			if err != nil {
 				return none, fmt.Errorf("transcript in %s: %w", s.cfg.Dir, err)
 			}
+			if key != (sessionKey{}) {
+				s.awaitCopy(ctx)
+			}
 			return result, refusal
 		case <-s.stopped:
 			return none, errStopped
 		case <-ctx.Done():
 			return none, ctx.Err()
 		}
+	}
+}
+
+func (s *Store) awaitCopy(ctx context.Context) {
+	if s.cfg.Follower != nil {
+		s.cfg.Follower.Await(ctx)
 	}
 }
 

@@ -26,6 +26,7 @@ type txn struct {
 	deleted   bool   // entries were deleted, so a purge will be needed
 	scanned   int    // bytes
 	encoded   bytes.Buffer
+	additions []func(*transcriptmove.Update) error // see emit
 }
 
 // get decodes the value of key into v, and leaves v alone if there is none.

@@ -5,6 +5,8 @@
 //  3. The sender deletes its copy if the receiver has stored it, and opens it again if the receiver has refused it. Without a
 //     response it can only repeat the offer, also after a restart.
 //
+// A store can also keep a copy of each transcript on another node (copies.go), which continues it after a takeover (branch.go).
+//
 // The types are sent between nodes as CBOR.
 package transcriptmove
 
@@ -46,13 +48,15 @@ type Store interface {
 	// another node. If the last part is not complete, the rest begins with its continuation.
 	Offer(ctx context.Context, to string, list []Position) (parts []Part, rest []Position, err error)
 	// Accept stores parts, and reports for each whether the store has it or a later version. Without room, it only reports.
-	// It refuses a transcript while it has another of the same session.
+	// It refuses a transcript while it has another of the same session, or another branch.
 	Accept(ctx context.Context, parts []Part, room bool) (stored []bool, err error)
 	// Settle ends offers. It deletes the transcripts that the receiver has stored, and opens the others again.
 	Settle(ctx context.Context, stored map[transcript.Key]bool) error
 	// Drop deletes a transcript like one that has moved, after its appended events have been copied up to a position. It
 	// reports false and keeps the transcript if that has later entries, is in use or is offered.
 	Drop(ctx context.Context, key transcript.Key, copied protocol.Cursor) (bool, error)
+	// Retire is Drop for a branch that a takeover has superseded, even if it is in use or offered.
+	Retire(ctx context.Context, key transcript.Key, branch uint64, copied protocol.Cursor) (bool, error)
 }
 
 // Version identifies a copy. Within an epoch, only the copy with the most moves counts.
@@ -88,10 +92,20 @@ type Copy struct {
 	Left bool
 	// Current is true in every answer to a search. Without it, v0.13.0 refuses to send appends to the copy.
 	Current bool
+	// Newest and Jumps are those of transcript.Bounds. v0.13.0 omits them.
+	Newest uint64 `cbor:",omitempty"`
+	Jumps  string `cbor:",omitempty"`
 
 	// Only List sets these.
 	Session   string `cbor:"-"`
 	OfferedTo string `cbor:"-"`
+	// Behind means that a Target knows its copy to be outdated.
+	Behind bool `cbor:"-"`
+}
+
+// Bounds returns what Fork needs of the copy.
+func (c Copy) Bounds() transcript.Bounds {
+	return transcript.Bounds{Epoch: c.Epoch, Newest: c.Newest, Jumps: c.Jumps}
 }
 
 // Position is a transcript's next record to send. From is nil at the start.

@@ -60,7 +60,7 @@ func (rd *Reader) deleteEverywhere(
 ) (found bool, missed []string, err error) {
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if found, err = rd.Server.DeleteTranscript(limited, key); err != nil || scope == fanout.Node {
+	if found, err = rd.deleteHere(limited, key); err != nil || scope == fanout.Node {
 		return found, nil, err
 	}
 	missed = rd.membersWithDisks(scope)
@@ -93,7 +93,7 @@ func (rd *Reader) deleteInRegion(ctx context.Context, region string, key transcr
 
 func (rd *Reader) deleteForPeer(w http.ResponseWriter, r *http.Request) {
 	exchange.Serve(w, r, func(request peerDeletion) (peerDeletion, error) {
-		found, err := rd.Server.DeleteTranscript(r.Context(), request.Key)
+		found, err := rd.deleteHere(r.Context(), request.Key)
 		return peerDeletion{Found: found}, err
 	})
 }

@@ -74,6 +74,7 @@ func (rd *Reader) export(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 	defer cancel()
+	unsettled := rd.unsettled() // first, because it may end with the transcript's arrival
 	found, err := rd.Catalog.Stat(ctx, q.key)
 	newest := found.StreamID(found.At(found.Newest))
 	_, exists := found.Position(q.after)
@@ -90,6 +91,8 @@ func (rd *Reader) export(w http.ResponseWriter, r *http.Request) {
 		rd.writeLines(w, r, found, q)
 	case hasPeers && !peersFirst && rd.Peers.ToTranscriptHolder(w, r, owner) != 0:
 	case q.scope == fanout.Fleet && rd.exportFromRegions(w, r):
+	case unsettled != nil:
+		writeTemporary(w, unsettled)
 	case !forwarded && len(rd.membersWithDisks(q.scope)) > 0:
 		writeTemporary(w, fmt.Errorf("the transcript may be on nodes that have yet to move it to Valkey: %s",
 			strings.Join(rd.membersWithDisks(q.scope), ", ")))

@@ -109,6 +109,9 @@ func (rd *Reader) writePage(w http.ResponseWriter, r *http.Request, params url.V
 func (rd *Reader) localPage(ctx context.Context, user, cursor string, limit int) (page SessionPage, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	if rd.unsettled() != nil {
+		page.Unreachable = []string{rd.SelfID}
+	}
 	var found []transcript.Summary
 	if user != "" {
 		found, page.NextCursor, err = rd.Catalog.ListUser(ctx, user, cursor, limit)

@@ -65,6 +65,8 @@ type Reader struct {
 	// the last key that it examined as its cursor.
 	Peers  Peers
 	SelfID string
+	// Copies is nil unless the transcripts have copies at a holder.
+	Copies Copies
 	// MembersWithDisks and Migrating are set only if the Catalog is in Valkey. They return the other members that have not
 	// moved all their transcripts there, and whether this node has not.
 	MembersWithDisks func() []string

@@ -70,6 +70,8 @@ type Entry struct {
 	// Transcripts counts those on its disk, and UncopiedTranscripts those of them without a copy.
 	Transcripts         int `json:"transcripts,omitempty"`
 	UncopiedTranscripts int `json:"uncopied_transcripts,omitempty"`
+	// CopiesTranscripts means that a takeover of the node includes its transcripts.
+	CopiesTranscripts bool `json:"copies_transcripts,omitempty"`
 	// Former holds the stores that it has had before, the latest first. The slice is never changed in place.
 	Former []FormerStore `json:"former,omitempty"`
 
@@ -89,6 +91,8 @@ func (e Entry) Has(evidence Evidence) bool { return e.Evidence&evidence != 0 }
 func (e Entry) MayHold(data Data) bool {
 	final := e.Stopped || e.Leaving && e.StartedAt == 0 // a stored final report of v0.9.0 has no mark
 	switch {
+	case data == Transcripts && e.Has(TakenOver) && e.CopiesTranscripts && e.UncopiedTranscripts == 0:
+		return false
 	case data == Transcripts:
 		return !final || time.Now().UnixMilli() < e.TranscriptsUntil
 	case e.Has(TakenOver) && e.Uncopied == 0 && !e.Unreplicated:
@@ -134,6 +138,7 @@ func merge(a, b Entry) Entry {
 	}
 	if a.StartedAt == b.StartedAt && a.Store == "" { // v0.13.0 has relayed it
 		a.Store, a.Transcripts, a.UncopiedTranscripts = b.Store, b.Transcripts, b.UncopiedTranscripts
+		a.CopiesTranscripts = b.CopiesTranscripts
 	}
 	a.Former = formerStores(a, b)
 	if a.StartedAt <= b.StartedAt { // a later process may use another Valkey, with another clock

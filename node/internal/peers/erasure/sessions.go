@@ -2,6 +2,7 @@ package erasure
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/websocket"
+	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -19,7 +21,10 @@ const sessionParallelism = 16
 // Sessions holds the transcripts of a node. It is zero while WebSockets are disabled.
 type Sessions struct {
 	Catalog transcript.Catalog
-	Server  *websocket.Server
+	// Delete deletes a transcript, and reports whether there was one.
+	Delete func(context.Context, transcript.Key) (bool, error)
+	// Copies returns the copies that the node holds of other nodes' transcripts. It may be nil.
+	Copies func(context.Context) ([]Sessions, error)
 }
 
 // site is a host of a route. Both are empty for a session at /websocket.
@@ -58,8 +63,8 @@ func (s Sessions) siteOf(ctx context.Context, session string) (site, error) {
 	if a.Route == "" || a.Host != "" {
 		return site{a.Route, a.Host}, nil
 	}
-	state, err := s.Server.ApplyHere(ctx, websocket.Change{Session: session})
-	return site{a.Route, strings.TrimPrefix(state.Host, websocket.RetiredPrefix)}, err
+	page, err := s.Catalog.ReadKey(ctx, transcript.KeyOf(session), protocol.Cursor{}, 1)
+	return site{a.Route, strings.TrimPrefix(websocket.HostOf(page.Connections), websocket.RetiredPrefix)}, err
 }
 
 // sitesOf returns the hosts at which a user has sessions.
@@ -88,15 +93,27 @@ func (s Sessions) lastWrite(ctx context.Context, t transcript.Summary) (int64, e
 	return page.Entries[0].RecordedAt, nil
 }
 
-// deleteSessions spares a whole transcript if its last message is too new.
-func (e *erasure) deleteSessions(ctx context.Context) error {
+// deleteSessions begins with the copies, because a takeover moves them to the node's own store.
+func (e *erasure) deleteSessions(ctx context.Context) (err error) {
+	var stores []Sessions
+	if e.Sessions.Copies != nil {
+		stores, err = e.Sessions.Copies(ctx)
+	}
+	for _, s := range append(stores, e.Sessions) {
+		err = errors.Join(err, e.deleteFrom(ctx, s))
+	}
+	return err
+}
+
+// deleteFrom spares a whole transcript if its last message is too new.
+func (e *erasure) deleteFrom(ctx context.Context, s Sessions) error {
 	var mu sync.Mutex // guards e.removed
-	return e.Sessions.each(ctx, e.user.ID, func(t transcript.Summary, at site) error {
-		written, err := e.Sessions.lastWrite(ctx, t)
+	return s.each(ctx, e.user.ID, func(t transcript.Summary, at site) error {
+		written, err := s.lastWrite(ctx, t)
 		if err != nil || !e.user.includesHost(at.Host) || !e.coversTime(written) {
 			return err
 		}
-		found, err := e.Sessions.Server.DeleteTranscript(ctx, t.Key)
+		found, err := s.Delete(ctx, t.Key)
 		mu.Lock()
 		defer mu.Unlock()
 		if found && err == nil {

@@ -30,6 +30,8 @@ type changeMessage struct {
 	Applied     websocket.Applied `cbor:"3,keyasint,omitzero"`
 	Failure     string            `cbor:"4,keyasint,omitempty"`
 	Moving      bool              `cbor:"5,keyasint,omitempty"`
+	// Disk is the one that the sender has searched, or 0.
+	Disk uint64 `cbor:"6,keyasint,omitempty"`
 }
 
 // recentRoutes holds the results of searches, and forgets them all every routeLife.
@@ -54,7 +56,7 @@ func (r *recentRoutes) set(session string, to route) {
 		r.routes = make(map[string]route)
 		r.until = now.Add(routeLife)
 	}
-	r.routes[session] = route{member: to.member, region: to.region}
+	r.routes[session] = route{member: to.member, region: to.region, disk: to.disk}
 }
 
 // Apply implements websocket.Cluster.Apply.
@@ -100,7 +102,7 @@ func (s *Service) applyAt(ctx context.Context, to route, c websocket.Change) (we
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	m, err := exchange.Send(ctx, peers, place, changePath, changeMessage{Change: c, WholeRegion: to.region != ""})
+	m, err := exchange.Send(ctx, peers, place, changePath, changeMessage{Change: c, WholeRegion: to.region != "", Disk: to.disk})
 	switch {
 	case err != nil:
 		err = unavailable(place)
@@ -113,9 +115,12 @@ func (s *Service) applyAt(ctx context.Context, to route, c websocket.Change) (we
 }
 
 func (s *Service) serveChange(r *http.Request, m changeMessage) (response changeMessage, err error) {
-	if m.WholeRegion {
+	switch {
+	case m.WholeRegion:
 		response.Applied, err = s.apply(r.Context(), m.Change, true)
-	} else {
+	case m.Disk != 0 && m.Disk != s.DiskID: // the change would start a second transcript
+		err = transcriptmove.ErrMoving
+	default:
 		response.Applied, err = s.applyHere(r.Context(), m.Change)
 	}
 	if err != nil {
@@ -126,7 +131,7 @@ func (s *Service) serveChange(r *http.Request, m changeMessage) (response change
 }
 
 // applyHere announces a new session before its first message is acknowledged.
-func (s *Service) applyHere(ctx context.Context, c websocket.Change) (websocket.Applied, error) {
+func (s *Service) applyHere(ctx context.Context, c websocket.Change) (done websocket.Applied, err error) {
 	if c.Split {
 		s.reportedSplits.Store(transcript.KeyOf(c.Session), nil)
 	}
@@ -135,11 +140,13 @@ func (s *Service) applyHere(ctx context.Context, c websocket.Change) (websocket.
 	}
 	var announcing sync.WaitGroup
 	defer announcing.Wait()
-	s.receiving.RLock()
-	defer s.receiving.RUnlock()
-	if s.stopping.Load() && s.Moves && len(s.Members.PeerIDs()) > 0 { // its last pass may be over
-		return websocket.Applied{}, transcriptmove.ErrMoving
-	}
-	announcing.Go(func() { s.announce(transcript.KeyOf(c.Session)) })
-	return s.ApplyHere(ctx, c)
+	err = s.whileReceiving(ctx, func() (err error) {
+		if s.stopping.Load() && s.Moves && len(s.Members.PeerIDs()) > 0 { // its last pass may be over
+			return transcriptmove.ErrMoving
+		}
+		announcing.Go(func() { s.announce(transcript.KeyOf(c.Session)) })
+		done, err = s.ApplyHere(ctx, c)
+		return err
+	})
+	return done, err
 }

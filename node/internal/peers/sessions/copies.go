@@ -19,10 +19,22 @@ type copies map[uint64]located
 
 func (found copies) add(all answers, key transcript.Key, routeTo func(place string) route) {
 	for place, a := range all {
-		for _, c := range a.Copies {
-			if old, known := found[c.Epoch]; c.Key == key && (!known || c.Moves > old.Moves) {
-				found[c.Epoch] = located{c, routeTo(place)}
-			}
+		found.addAt(routeTo(place), a.Copies, key)
+	}
+}
+
+// addWithAdopted is add for a session that must wait for a takeover in progress.
+func (found copies) addWithAdopted(all answers, key transcript.Key, routeTo func(place string) route) {
+	found.add(all, key, routeTo)
+	for place, a := range all {
+		found.addAt(routeTo(place), a.Adopting, key)
+	}
+}
+
+func (found copies) addAt(at route, list []transcriptmove.Copy, key transcript.Key) {
+	for _, c := range list {
+		if old, known := found[c.Epoch]; c.Key == key && (!known || c.Moves > old.Moves) {
+			found[c.Epoch] = located{c, at}
 		}
 	}
 }

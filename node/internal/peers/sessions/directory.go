@@ -38,29 +38,37 @@ type fate uint8
 
 const (
 	isNew  fate = iota
-	lost        // its place has been given up
+	lost        // its place has been given up, or has another disk
 	unsure      // a place is absent, and no node has its list
-	hidden      // its place is absent
+	hidden      // its place is absent, and has not been given up or has a copy of it
 )
 
-// entry says that a place has a session. In a region's answer, it has the Fate instead.
+// entry says that a place has a session. In a region's answer, it has the Fate instead. A lost session has no Place.
 type entry struct {
 	Key   transcript.Key
 	Place string
 	Fate  fate
+	// Disk is the place's Config.DiskID at that time, or 0.
+	Disk uint64 `cbor:",omitempty"`
+	// Copied means that the sender holds a copy, which a takeover will continue.
+	Copied bool `cbor:",omitempty"`
 }
 
 // directory holds which sessions each place has: this node, each member, and each other region under regionPlace. A
 // place announces a session when it starts or receives one, and its whole list is read when this node first reaches it.
 // It is only consulted about places that do not respond, so an outdated entry at worst delays or marks a session.
 type directory struct {
-	mu     sync.Mutex // guards places
+	mu     sync.Mutex // guards the fields below
 	places map[string]*holdings
+	// lost has the Unix second in which each lost session was noticed, by shortKey.
+	lost        map[uint64]int64
+	lostChanged bool
 }
 
 type holdings struct {
 	sessions map[uint64]int64 // the Unix second of the announcement, or 0, by shortKey
 	listedAt time.Time        // zero until the whole list has been read
+	disk     uint64           // 0 if unknown
 }
 
 func regionPlace(region string) string { return membership.RegionSeparator + region }
@@ -84,6 +92,7 @@ func (d *directory) add(place string, keys []transcript.Key) {
 		for _, other := range d.places {
 			delete(other.sessions, shortKey(key))
 		}
+		d.found(shortKey(key))
 		d.of(place).sessions[shortKey(key)] = time.Now().Unix()
 	}
 }
@@ -96,6 +105,9 @@ func (d *directory) replace(place string, list []uint64, began time.Time) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	for _, short := range list {
+		d.found(short)
+	}
 	h := d.of(place)
 	for short, announcedAt := range h.sessions {
 		if announcedAt >= began.Add(-announcedTime).Unix() {
@@ -122,11 +134,16 @@ func (d *directory) find(keys []transcript.Key) (found []entry, listed []string)
 	for place, h := range d.places {
 		for _, key := range keys {
 			if _, has := h.sessions[shortKey(key)]; has {
-				found = append(found, entry{Key: key, Place: place})
+				found = append(found, entry{Key: key, Place: place, Disk: h.disk})
 			}
 		}
 		if !h.listedAt.IsZero() {
 			listed = append(listed, place)
+		}
+	}
+	for _, key := range keys {
+		if _, isLost := d.lost[shortKey(key)]; isLost {
+			found = append(found, entry{Key: key})
 		}
 	}
 	return found, listed
@@ -173,8 +190,11 @@ func fateOf(key transcript.Key, members, regions answers, withRegions bool) (wor
 		for _, e := range a.Entries {
 			holder, asked := places[e.Place]
 			switch isRegion := strings.HasPrefix(e.Place, membership.RegionSeparator); {
-			case e.Key != key, isRegion && !withRegions, asked && holder.silentSince.IsZero():
-			case holder.mayHideTranscripts():
+			case e.Key != key, isRegion && !withRegions:
+			case e.Disk != 0 && holder.Disk != 0 && e.Disk != holder.Disk:
+				raise(lost, e.Place)
+			case asked && holder.silentSince.IsZero(): // it has been deleted, or has expired
+			case holder.mayHideTranscripts(), asked && e.Copied:
 				raise(hidden, e.Place)
 			default:
 				raise(lost, e.Place)
@@ -198,6 +218,8 @@ type directoryMessage struct {
 	// WholeRegion makes the message one for all members.
 	WholeRegion bool
 	List        []uint64
+	// Disk is the Config.DiskID of the member that announces or lists.
+	Disk uint64 `cbor:",omitempty"`
 }
 
 // announce tells the other nodes that this one has some transcripts. It waits only for the members.
@@ -208,7 +230,7 @@ func (s *Service) announce(keys ...transcript.Key) {
 }
 
 func (s *Service) announceToMember(ctx context.Context, id string, keys []transcript.Key) (answer, error) {
-	_, err := exchange.Send(ctx, s.Members, id, directoryPath, directoryMessage{Place: s.NodeID, Keys: keys})
+	_, err := exchange.Send(ctx, s.Members, id, directoryPath, directoryMessage{Place: s.NodeID, Keys: keys, Disk: s.DiskID})
 	return answer{}, err
 }
 
@@ -225,8 +247,9 @@ func (s *Service) serveDirectory(r *http.Request, m directoryMessage) (response 
 			places = slices.AppendSeq(s.memberIDs(), maps.Keys(s.Members.Departures()))
 		}
 		list, err := s.directory.list(places, m.From)
-		return directoryMessage{List: list[:min(len(list), listPage)]}, err
+		return directoryMessage{List: list[:min(len(list), listPage)], Disk: s.DiskID}, err
 	}
+	s.directory.observeDisk(m.Place, m.Disk)
 	if !strings.HasPrefix(m.Place, membership.RegionSeparator) && !s.hasOwnStore(m.Place) {
 		m.Place = s.NodeID
 	}
@@ -308,7 +331,7 @@ func (l *lister) dueReads(ctx context.Context) map[string]func() ([]uint64, erro
 	plan := func(place string, peers Peers, id string, searched *searcher) {
 		_, silent := searched.silentSince(id)
 		if present[place] = !silent; !silent && !time.Now().Before(l.due[place]) {
-			reads[place] = func() ([]uint64, error) { return readList(ctx, peers, id, place != id) }
+			reads[place] = func() ([]uint64, error) { return l.readList(ctx, peers, id, place != id) }
 		}
 	}
 	for _, region := range l.regionIDs() {
@@ -327,6 +350,9 @@ func (l *lister) dueReads(ctx context.Context) map[string]func() ([]uint64, erro
 }
 
 func (l *lister) listOwn(ctx context.Context) (keys []transcript.Key) {
+	if l.unsettled() != nil {
+		return nil
+	}
 	began := time.Now()
 	own, err := l.Finder.List(ctx)
 	if err != nil {
@@ -343,11 +369,14 @@ func (l *lister) listOwn(ctx context.Context) (keys []transcript.Key) {
 	return keys
 }
 
-func readList(ctx context.Context, peers Peers, id string, wholeRegion bool) (list []uint64, _ error) {
+func (l *lister) readList(ctx context.Context, peers Peers, id string, wholeRegion bool) (list []uint64, _ error) {
 	for request := (directoryMessage{WholeRegion: wholeRegion}); ; request.From = list[len(list)-1] + 1 {
 		ctx, cancel := context.WithTimeout(ctx, regionTimeout)
 		m, err := exchange.Send(ctx, peers, id, directoryPath, request)
 		cancel()
+		if !wholeRegion {
+			l.directory.observeDisk(id, m.Disk)
+		}
 		if list = append(list, m.List...); err != nil || len(m.List) < listPage {
 			return list, err
 		}

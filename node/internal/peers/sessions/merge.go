@@ -49,13 +49,10 @@ func (s *Service) merge(ctx context.Context, keys []transcript.Key) (dropped int
 			marked = append(marked, key)
 		}
 	}
-	members, regions := s.searchMembers(marked...), s.regions.search(marked...)
+	found := s.searchEverywhere(marked)
 	better := make(map[transcript.Key]located)
 	for _, key := range marked {
-		found := make(copies)
-		found.add(members, key, func(id string) route { return route{member: id} })
-		found.add(regions, key, func(region string) route { return route{region: region} })
-		if best := found.best(); best.opens() && best.member != s.NodeID {
+		if best := found.copiesOf(key).best(); best.opens() && best.member != s.NodeID {
 			better[key] = best
 		} else {
 			s.merging.Delete(key)
@@ -72,7 +69,8 @@ func (s *Service) merge(ctx context.Context, keys []transcript.Key) (dropped int
 		merges.Go(func() error {
 			defer s.merging.Delete(key)
 			before := s.copied.get(key, best.Epoch)
-			if s.mergeInto(ctx, best) {
+			branch, _ := found.branchAt(s.NodeID, key)
+			if s.mergeInto(ctx, branch, best) {
 				drops.Add(1)
 			} else if s.copied.get(key, best.Epoch).Seq > before.Seq {
 				copied.Store(true)
@@ -84,13 +82,16 @@ func (s *Service) merge(ctx context.Context, keys []transcript.Key) (dropped int
 	return int(drops.Load()), drops.Load() > 0 || copied.Load()
 }
 
-// mergeInto copies this node's transcript to a better one, and reports whether it could then drop it.
-func (s *Service) mergeInto(ctx context.Context, best located) bool {
+// mergeInto copies this node's transcript, which has a branch, to a better one, and reports whether it could then drop it.
+func (s *Service) mergeInto(ctx context.Context, branch uint64, best located) bool {
 	own, err := s.Catalog.Stat(ctx, best.Key)
-	if err != nil || own.Session == "" || own.Epoch == best.Epoch {
+	switch {
+	case err != nil, own.Session == "":
 		return false
+	case own.Epoch == best.Epoch:
+		return branch < best.Branch() && s.retireInto(ctx, own, branch, best)
 	}
 	s.reportedSplits.Store(own.Key, nil) // so that mend forgets the position afterwards
-	dropped, err := s.Store.Drop(ctx, own.Key, s.mendWith(ctx, own, best, true))
+	dropped, err := s.Store.Drop(ctx, own.Key, s.mendWith(ctx, s.Catalog, own, best, true))
 	return dropped && err == nil
 }

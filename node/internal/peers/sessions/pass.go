@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/bits"
 	"slices"
 	"strings"
@@ -33,9 +34,14 @@ func (s *Service) pass(ctx context.Context) (p pass, _ error) {
 	case <-ctx.Done():
 		return p, ctx.Err()
 	}
-	s.receiving.Lock()
+	if err := s.awaitSettled(ctx); err != nil {
+		return p, err
+	}
+	if err := s.receiving.Acquire(ctx, math.MaxInt64); err != nil {
+		return p, err
+	}
 	began := time.Now()
-	s.receiving.Unlock()
+	s.receiving.Release(math.MaxInt64)
 	all, err := s.Store.List(ctx)
 	p.left, p.listTime = len(all), min(time.Since(began), time.Duration(len(all))*time.Millisecond) // a stalled disk is no long list
 	if !s.leaving() {

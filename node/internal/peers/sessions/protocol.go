@@ -37,6 +37,10 @@ type searchMessage struct {
 // answer is what a member or a region has of the transcripts that were asked for.
 type answer struct {
 	Copies []transcriptmove.Copy
+	// Adopting are those that a takeover is about to open there.
+	Adopting []transcriptmove.Copy `cbor:",omitempty"`
+	// Disk is a member's Config.DiskID.
+	Disk uint64 `cbor:",omitempty"`
 	// Records means that it takes new sessions, and Leaving that it gives its transcripts away.
 	Records, Leaving bool
 	// Receivers are the nodes that take transcripts.
@@ -113,6 +117,7 @@ func (s *Service) askMember(ctx context.Context, id string, keys []transcript.Ke
 		return s.answerForNode(ctx, keys)
 	}
 	m, err := exchange.Send(ctx, s.Members, id, searchPath, searchMessage{Keys: keys})
+	s.directory.observeDisk(id, m.Answer.Disk)
 	return m.Answer, err
 }
 
@@ -152,7 +157,11 @@ func (s *Service) answerForNode(ctx context.Context, keys []transcript.Key) (a a
 		a.Copies, err = s.find(ctx, keys)
 		return a, err
 	}
+	if err := s.addCopies(ctx, &a, keys); err != nil {
+		return a, err
+	}
 	records, _ := s.Disk()
+	a.Disk = s.DiskID
 	a.Leaving = s.leaving()
 	a.Records = records && !a.Leaving
 	if s.receives() {
@@ -176,6 +185,7 @@ func (s *Service) answerForRegion(keys []transcript.Key) (total answer) {
 	members := s.searchMembers(keys...)
 	for _, a := range members {
 		total.Copies = append(total.Copies, a.Copies...)
+		total.Adopting = append(total.Adopting, a.Adopting...)
 		total.Receivers = append(total.Receivers, a.Receivers...)
 		total.Incomplete = total.Incomplete || a.mayHideTranscripts()
 		total.Intents = append(total.Intents, a.Intents...)
@@ -230,7 +240,7 @@ func (s *Service) searchMembers(keys ...transcript.Key) answers {
 
 func (s *Service) receives() bool {
 	_, room := s.Disk()
-	return s.Moves && room && !s.leaving() && s.Members.Settled() == nil
+	return s.Moves && room && !s.leaving() && s.Members.Settled() == nil && s.unsettled() == nil
 }
 
 func (s *Service) serveMove(r *http.Request, m moveMessage) (response moveMessage, err error) {
@@ -244,9 +254,10 @@ func (s *Service) serveMove(r *http.Request, m moveMessage) (response moveMessag
 		_, response.Progress = s.merge(r.Context(), m.Merge)
 		return response, nil
 	}
-	s.receiving.RLock()
-	defer s.receiving.RUnlock()
-	response.Stored, err = s.Store.Accept(r.Context(), m.Parts, s.receives())
+	err = s.whileReceiving(r.Context(), func() (err error) {
+		response.Stored, err = s.Store.Accept(r.Context(), m.Parts, s.receives())
+		return err
+	})
 	var arrived []transcript.Key
 	for i, stored := range response.Stored {
 		if stored && m.Parts[i].Last() {

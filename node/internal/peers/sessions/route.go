@@ -51,6 +51,8 @@ type handshake struct {
 // route is a member or a region.
 type route struct {
 	member, region string
+	// disk is the member's Config.DiskID in the search, or 0.
+	disk uint64
 	// leaving means that the transcript is about to move from there.
 	leaving bool
 	// unfound means that the session has no transcript, and lost that it had one on a node that has been given up.
@@ -124,12 +126,12 @@ func unavailable(place string) error {
 func (s *Service) findRoute(h handshake) (route, error) {
 	key, found := transcript.KeyOf(h.session), make(copies)
 	members, regions := s.searchMembers(key), answers{}
-	found.add(members, key, func(id string) route { return route{member: id} })
+	found.addWithAdopted(members, key, func(id string) route { return route{member: id, disk: members[id].Disk} })
 	c := found.choose(h.epoch)
 	resumesHere := c.opens() && (h.epoch == 0 || c.Epoch == h.epoch)
 	if !resumesHere && !h.inRegion && (h.epoch != 0 || h.named || h.listed || s.Regions.Moved()) {
 		regions = s.regions.search(key)
-		found.add(regions, key, func(region string) route { return route{region: region} })
+		found.addWithAdopted(regions, key, func(region string) route { return route{region: region} })
 		c = found.choose(h.epoch)
 	}
 	switch {
@@ -179,7 +181,7 @@ func (s *Service) routeUnfound(h handshake, members, regions answers) (route, er
 	case drainedTo != "" && !h.inRegion:
 		return route{region: drainedTo, lost: fate == lost}, nil
 	}
-	return route{member: cmp.Or(home, s.NodeID), lost: fate == lost}, nil
+	return route{member: cmp.Or(home, s.NodeID), disk: members[home].Disk, lost: fate == lost}, nil
 }
 
 func (s *Service) mayBeHome(a answer) bool {

@@ -10,6 +10,9 @@
 // all the same, as after a partition, its appended events are copied between them (split.go). A node that leaves
 // merges its transcript with the receiver's (merge.go).
 //
+// With package transcriptcopy, a dead node's holder continues its transcripts (takeover.go). A session whose transcript is
+// gone all the same starts again with a marker (lost.go).
+//
 // In Valkey, a region's members share their transcripts. Those never move, and only the regions with another
 // Valkey are searched (regions.go), and the nodes that have yet to change to it (disks.go).
 package sessions
@@ -24,7 +27,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/transcriptcopy"
+	"github.com/aquifer-fleet/aquifer/node/store"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
@@ -51,6 +58,12 @@ type Config struct {
 	// RestartTime is how long a handshake without a cursor waits for a session's home that has left the cluster.
 	RestartTime time.Duration
 
+	// Copies is nil unless the transcripts have copies at a holder.
+	Copies *transcriptcopy.Copies
+	// DiskID changes when the node loses its disk. It may be 0, and Records nil.
+	DiskID  uint64
+	Records store.KeyValues
+
 	// Moves is false without a peer secret, because any client could then replace a transcript.
 	Moves bool
 	// Disk reports whether the node can record new sessions, and whether it also has room for the transcripts of others.
@@ -72,8 +85,8 @@ type Service struct {
 	recent               recentRoutes
 	enrolled             atomic.Pointer[map[string]bool] // whether a region has used this store recently, if it ever has
 	stopping             atomic.Bool
-	// receiving is held for reading while parts are stored, so that a node that is being emptied can wait for the last ones.
-	receiving sync.RWMutex
+	// receiving has a unit for each call of whileReceiving, so that a node that is being emptied can wait for the last ones.
+	receiving *semaphore.Weighted
 	moving    chan struct{}           // a one-slot semaphore that serializes the passes
 	wasInUse  map[transcript.Key]bool // guarded by moving
 	left      atomic.Int64            // the transcripts that a region's drain has yet to move; -1 before its first pass
@@ -82,7 +95,7 @@ type Service struct {
 
 // New returns a Service. It starts nothing.
 func New(c Config) *Service {
-	s := &Service{Config: c, moving: make(chan struct{}, 1)}
+	s := &Service{Config: c, moving: make(chan struct{}, 1), receiving: semaphore.NewWeighted(math.MaxInt64)}
 	s.left.Store(-1)
 	s.members = newSearcher(memberTimeout, s.memberIDs, s.askMember)
 	s.regions = newSearcher(regionTimeout, s.regionIDs, s.askRegion)
@@ -90,6 +103,15 @@ func New(c Config) *Service {
 	s.toRegions = newSearcher(regionTimeout, s.regionIDs, s.announceToRegion)
 	s.intents.rank = 1 + rand.Uint64N(math.MaxInt64)
 	return s
+}
+
+// whileReceiving calls store, which adds transcripts to this node.
+func (s *Service) whileReceiving(ctx context.Context, store func() error) error {
+	if err := s.receiving.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.receiving.Release(1)
+	return store()
 }
 
 // shared reports whether the members have one store.

@@ -66,11 +66,14 @@ func (p *copyPositions) forget(key transcript.Key) {
 func (s *Service) keepDirectory(ctx context.Context) {
 	lists := &lister{Service: s, due: make(map[string]time.Time), readBefore: make(map[string]bool)}
 	splits := make(map[transcript.Key]split)
-	if !s.shared() {
+	s.loadLost(ctx)
+	if !s.shared() && s.awaitSettled(ctx) == nil {
 		lists.listOwn(ctx)
 	}
 	for range ctxtime.Rounds(ctx, tick) {
 		doubled := lists.refresh(ctx)
+		s.directory.giveUp(s.Members.Departures())
+		s.saveLost(ctx)
 		for key := range s.reportedSplits.Range {
 			s.reportedSplits.Delete(key)
 			doubled = append(doubled, key.(transcript.Key))
@@ -88,27 +91,35 @@ func (s *Service) keepDirectory(ctx context.Context) {
 
 // mend finds the other transcripts of some split sessions, and copies to them.
 func (s *Service) mend(ctx context.Context, keys []transcript.Key, splits map[transcript.Key]split) {
-	members, regions := s.searchMembers(keys...), s.regions.search(keys...)
-	absent := len(members.where(answer.mayHideTranscripts))+len(regions.where(answer.mayHideTranscripts)) > 0
+	if s.unsettled() != nil {
+		return
+	}
+	found := s.searchEverywhere(keys)
 	for _, key := range keys {
 		own, err := s.Catalog.Stat(ctx, key)
 		if err != nil {
 			break
 		}
 		others := slices.Concat(
-			members.opening(key, func(id string) route { return route{member: id} }),
-			regions.opening(key, func(region string) route { return route{region: region} }))
+			found.members.opening(key, func(id string) route { return route{member: id} }),
+			found.regions.opening(key, func(region string) route { return route{region: region} }))
 		others = slices.DeleteFunc(others, func(c located) bool { return s.isOwn(c, own.Epoch) })
-		mayReappear := absent || members.mayReopen(key) || regions.mayReopen(key)
-		if own.Session == "" || (len(others) == 0 && !mayReappear) {
+		if own.Session == "" || (len(others) == 0 && !found.mayReappear(key, s.NodeID)) {
 			delete(splits, key)
 			s.copied.forget(key)
 			continue
 		}
+		branch, hasBranch := found.branchAt(s.NodeID, key)
 		for _, c := range others {
 			other := counterpart{c.route, c.Epoch, c.Moves}
-			if splits[key][other] != own.At(own.Newest) {
-				splits[key][other] = s.mendWith(ctx, own, c, false)
+			forked := hasBranch && !s.shared() && c.Epoch == own.Epoch && c.Branch() != branch
+			switch {
+			case forked && c.Branch() > branch:
+				s.retireInto(ctx, own, branch, c)
+			case forked: // if this fails, the next round repeats it
+				_, _ = s.applyAt(ctx, c.route, websocket.Change{Session: own.Session, Split: true})
+			case splits[key][other] != own.At(own.Newest):
+				splits[key][other] = s.mendWith(ctx, s.Catalog, own, c, false)
 			}
 		}
 	}
@@ -120,16 +131,20 @@ func (s *Service) mend(ctx context.Context, keys []transcript.Key, splits map[tr
 //
 // If the two transcripts are those of different hosts of a site, they are different users'. The host of this one then
 // moves to a transcript of its own.
-func (s *Service) mendWith(ctx context.Context, own transcript.Summary, other located, replaces bool) protocol.Cursor {
+//
+// from has own. It is the node's Catalog, or that of a ward's copies.
+func (s *Service) mendWith(
+	ctx context.Context, from transcript.Catalog, own transcript.Summary, other located, replaces bool,
+) protocol.Cursor {
 	superseded := replaces || other.region != "" || other.Epoch >= own.Epoch
-	here, errHere := s.ApplyHere(ctx, websocket.Change{Session: own.Session})
+	here, errHere := from.ReadKey(ctx, own.Key, protocol.Cursor{}, 1)
 	there, errThere := s.applyAt(ctx, other.route, websocket.Change{Session: own.Session, Split: true})
-	host := strings.TrimPrefix(here.Host, websocket.RetiredPrefix)
+	host := strings.TrimPrefix(websocket.HostOf(here.Connections), websocket.RetiredPrefix)
 	switch sameUser := host == "" || there.Host == "" || there.Host == host; {
 	case errHere != nil || errThere != nil:
 		return protocol.Cursor{}
 	case sameUser && (superseded || other.InUse):
-		return s.copyAppended(ctx, own, other.Epoch, func(c websocket.Change) (websocket.Applied, error) {
+		return s.copyAppended(ctx, from, own, other.Epoch, func(c websocket.Change) (websocket.Applied, error) {
 			c.Host = host
 			return s.applyAt(ctx, other.route, c)
 		})
@@ -138,7 +153,7 @@ func (s *Service) mendWith(ctx context.Context, own transcript.Summary, other lo
 	}
 	separate := sitesession.AddressOf(own.Session)
 	separate.Host = host
-	copied := s.copyAppended(ctx, own, other.Epoch, func(c websocket.Change) (websocket.Applied, error) {
+	copied := s.copyAppended(ctx, from, own, other.Epoch, func(c websocket.Change) (websocket.Applied, error) {
 		c.Session = separate.ID()
 		return s.Apply(ctx, c)
 	})
@@ -147,6 +162,9 @@ func (s *Service) mendWith(ctx context.Context, own transcript.Summary, other lo
 	}
 	// If this fails, the host's next use of the session repeats it.
 	_, _ = s.applyAt(ctx, other.route, websocket.Change{Session: own.Session, OtherHost: host})
+	if from != s.Catalog { // no socket opens a copy
+		return copied
+	}
 	if done, err := s.ApplyHere(ctx, websocket.Change{Session: own.Session, Host: host, Retires: true}); err != nil || done.Overload != nil {
 		return protocol.Cursor{}
 	}
@@ -155,7 +173,8 @@ func (s *Service) mendWith(ctx context.Context, own transcript.Summary, other lo
 
 // copyAppended applies the appended events that have not been copied for another epoch, and returns how far it has come.
 func (s *Service) copyAppended(
-	ctx context.Context, t transcript.Summary, epoch uint64, apply func(websocket.Change) (websocket.Applied, error),
+	ctx context.Context, from transcript.Catalog, t transcript.Summary, epoch uint64,
+	apply func(websocket.Change) (websocket.Applied, error),
 ) (at protocol.Cursor) {
 	at = s.copied.get(t.Key, epoch)
 	if at.Epoch != t.Epoch || at.Seq < t.Oldest {
@@ -163,7 +182,7 @@ func (s *Service) copyAppended(
 	}
 	defer func() { s.copied.advance(t.Key, epoch, at) }()
 	for at.Seq < t.Newest {
-		page, err := s.Catalog.ReadKey(ctx, t.Key, at, splitPage)
+		page, err := from.ReadKey(ctx, t.Key, at, splitPage)
 		if err != nil || len(page.Entries) == 0 {
 			break
 		}

@@ -82,6 +82,9 @@ func (s *Service) withRoute(ctx context.Context, h handshake, use func(route) er
 	if err := s.Members.Settled(); err != nil && !s.shared() {
 		return err
 	}
+	if err := s.awaitSettled(ctx); err != nil {
+		return err
+	}
 	var held int // 1 while this call has an intent
 	intend := func(n int) {
 		s.intents.add(key, n-held)

@@ -49,6 +49,18 @@ func (s *Store) DiskRoom() transcript.Room {
 	return room
 }
 
+// RoomForCopies returns the disk space for the copies of other nodes' transcripts. They take up to a third of the store's
+// limit, and only what the node's own data leaves of its first four fifths.
+func (s *Store) RoomForCopies() int64 {
+	view := s.Gate.View()
+	limit := view.DBMaxBytes
+	if limit == 0 {
+		_, volume, _ := s.Space() // an unknown volume gives no limit
+		limit = cmp.Or(volume, unlimited)
+	}
+	return min(limit/3, limit/5*4-view.DBBytes-s.SpareBytes())
+}
+
 // limitBeforeStart estimates the store's limit before another program filled the volume, or returns 0 if none has.
 // Transcripts grow to half of the limit, so a share of three quarters suggests that the limit has lost a third. A burst
 // of appends can overshoot as far on a small volume, so other files must also take a third of the volume. The estimate
