@@ -277,4 +277,4 @@ type ReplicationConfig struct {
 	TakeoverSeconds int      `env:"AQUIFER_TAKEOVER_SECONDS" envDefault:"60" unit:"s" min:"1" max:"86400" doc:"How long a node must have reached neither Valkey nor a peer before other nodes take over its jobs. A lower value resumes them sooner, but runs jobs twice after a shorter network fault."`
 }
 
-func (c ReplicationConfig) enabled() bool { return c.Mode == "valkey" }
+func (c ReplicationConfig) inValkey() bool { return c.Mode == "valkey" }

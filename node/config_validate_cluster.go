@@ -58,7 +58,7 @@ func (c *Config) checkCluster(r *settings.Report) {
 func (c *Config) unmetCondition(s settings.Setting) string {
 	switch needed := s.Tag.Get("provider"); {
 	case s.Name == "AQUIFER_REPLICATION_KEYS" && c.transcriptsInValkey():
-	case s.Section == "Replication" && s.Name != "AQUIFER_REPLICATION" && !c.Replication.enabled():
+	case s.Section == "Replication" && s.Name != "AQUIFER_REPLICATION" && !c.Replication.inValkey():
 		return "AQUIFER_REPLICATION is valkey"
 	case s.Section != "Cluster", s.Name == "AQUIFER_CLUSTER_ENABLED", s.Name == "FLY_REGION":
 	case strings.HasPrefix(s.Name, "AQUIFER_PEER_SECRET") && c.Regions.enabled():
@@ -141,7 +141,7 @@ func (c *Config) checkValkey(r *settings.Report) {
 		used = append(used, c.Cluster.ValkeyURL)
 		r.AddError("AQUIFER_VALKEY_HASHTAG", valkey.CheckHashTag(c.Valkey.HashTag))
 	}
-	if c.shares() || c.Replication.enabled() {
+	if c.shares() || c.Replication.inValkey() {
 		used = append(used, c.Valkey.URL)
 	}
 	for _, url := range used {
@@ -162,7 +162,7 @@ func (c ValkeyConfig) problem() (name string, err error) {
 
 // valkeyRequired reports whether a feature other than WebSocket uses the Valkey settings, and reports their problems.
 func (c *Config) valkeyRequired() bool {
-	return c.shares() || c.Replication.enabled() || c.Cluster.Enabled && c.Cluster.Provider == providerValkey && c.Cluster.ValkeyURL == c.Valkey.URL
+	return c.shares() || c.Replication.inValkey() || c.Cluster.Enabled && c.Cluster.Provider == providerValkey && c.Cluster.ValkeyURL == c.Valkey.URL
 }
 
 // warnOfTranscriptStore reports Valkey settings that the store "auto" cannot use. They are no error, because the node
@@ -179,11 +179,11 @@ func (c *Config) warnOfTranscriptStore(r *settings.Report) {
 // checkReplication names an invalid key by its position, never by its value.
 func (c *Config) checkReplication(r *settings.Report) {
 	for i, key := range c.Replication.Keys {
-		if len(key) < replication.MinKeyLength && (c.Replication.enabled() || c.transcriptsInValkey()) {
+		if len(key) < replication.MinKeyLength && (c.Replication.inValkey() || c.transcriptsInValkey()) {
 			r.AddError("AQUIFER_REPLICATION_KEYS", fmt.Errorf("key %d must have at least %d characters, got %d", i+1, replication.MinKeyLength, len(key)))
 		}
 	}
-	if !c.Replication.enabled() {
+	if !c.Replication.inValkey() {
 		return
 	}
 	if len(c.Replication.Keys) == 0 && c.Valkey.URL != "" {

@@ -83,8 +83,8 @@ func (w *batchWiring) batchSpace() space.Readings {
 	if free, volume, err := w.diskSpace(); err == nil {
 		r.Free, r.Volume = free, volume
 	}
-	if w.storage.replicator != nil {
-		r.Valkey.Used, r.Valkey.Limit = w.storage.replicator.Memory()
+	if w.storage.valkey != nil {
+		r.Valkey.Used, r.Valkey.Limit = w.storage.valkey.Memory()
 	}
 	return r
 }

@@ -76,7 +76,7 @@ func (w *apiWiring) build(context.Context) error {
 	}
 	c.KeptKeys, _ = w.storage.local.(fleetjobs.KeptKeys)
 	if w.storage.replicator != nil {
-		c.AbsentHolders = w.storage.replicator.AbsentHolders
+		c.AbsentWithCopies = w.storage.replicator.Group().Absent
 	}
 	for _, f := range w.features {
 		if f.Configure != nil {

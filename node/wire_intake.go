@@ -100,7 +100,7 @@ func (w *intakeWiring) newIntake(meter *inbound.Meter) *intake.Intake {
 		c.Reran = w.storage.shared.Stored // Valkey has the original's result
 	}
 	if w.storage.replicator != nil {
-		c.Copies = w.storage.replicator
+		c.Copies, c.CopiesInValkey = w.storage.replicator, w.storage.valkey != nil
 	}
 	if w.jobs.order != nil {
 		c.ReserveOrder = w.jobs.order.Reserve

@@ -123,7 +123,7 @@ func (w *limitWiring) addBackendPauses(ctx context.Context) error {
 			return regions
 		}
 		cfg.MayTakeOver = func(region string) bool {
-			return w.peers.failover != nil && w.storage.replicator != nil && w.peers.regionMoves.Successor(region) == ""
+			return w.peers.failover != nil && w.storage.valkey != nil && w.peers.regionMoves.Successor(region) == ""
 		}
 	}
 	service, err := pauses.Load(ctx, cfg)

@@ -101,8 +101,8 @@ func (w *modelWiring) connect(ctx context.Context) error {
 // addOwnerSharing registers the exchange of the owners of objects with the node's peers and Valkey.
 func (w *modelWiring) addOwnerSharing(ctx context.Context) {
 	var copies owners.Copies
-	if w.storage.replicator != nil {
-		copies = w.storage.replicator
+	if w.storage.valkey != nil {
+		copies = w.storage.valkey
 	}
 	identity, err := storeIdentity(ctx, w.storage.local)
 	if err != nil { // the peers then get all records
@@ -144,8 +144,8 @@ func (w *modelWiring) addRevocations(ctx context.Context) (err error) {
 		w.revocations.Run(ctx, cancelCalls)
 		return nil
 	}})
-	if w.storage.replicator != nil {
-		keepCopy := func(ctx context.Context) error { w.revocations.KeepCopy(ctx, w.storage.replicator); return nil }
+	if w.storage.valkey != nil {
+		keepCopy := func(ctx context.Context) error { w.revocations.KeepCopy(ctx, w.storage.valkey); return nil }
 		w.register(feature{Name: "revocation copy", Run: keepCopy})
 	}
 	return nil

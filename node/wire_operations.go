@@ -36,8 +36,8 @@ func (w *peerWiring) addOperations(context.Context) error {
 		},
 		Orphan: w.orphan,
 	}
-	if w.storage.replicator != nil {
-		c.Copies = w.storage.replicator
+	if w.storage.valkey != nil {
+		c.Copies = w.storage.valkey
 	}
 	w.operations = operations.New(c)
 	w.jobs.runner.Worker.Cancelled, w.jobs.hookRunner.Drops = w.operations.Cancels, w.operations.DropsWebhook
@@ -128,7 +128,7 @@ func (m missedNodes) isStopped(ctx context.Context, e census.Entry) bool {
 // showsLife reports whether a member runs although its port refuses connections, as behind a firewall that rejects
 // them.
 func (m missedNodes) showsLife(ctx context.Context, id string) bool {
-	provider, copies := m.w.cfg.Cluster.Provider, m.w.storage.replicator
+	provider, copies := m.w.cfg.Cluster.Provider, m.w.storage.valkey
 	switch {
 	case provider == providerGossip:
 		return m.w.cluster.Gossips(id)

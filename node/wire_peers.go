@@ -200,7 +200,9 @@ func (w *peerWiring) addOrderPeers() {
 	if w.jobs.order == nil || alone {
 		return
 	}
-	w.jobs.order.Peers = keyorder.Gate{Members: w.keys, Ready: w.cluster.Settled, Order: w.jobs.order, Copies: w.storage.replicator}
+	w.jobs.order.Peers = keyorder.Gate{
+		Members: w.keys, Ready: w.cluster.Settled, Order: w.jobs.order, Copies: w.storage.replicator, Valkey: w.storage.valkey,
+	}
 	if w.keys == nil {
 		return
 	}
@@ -236,7 +238,10 @@ func (w *peerWiring) startReplication(ctx context.Context) error {
 	node := replication.Node{
 		Take: w.takeOver, Room: w.taker.Room, Release: w.taker.Lines.Release, Left: w.taker.Lines.Left,
 		Withdraw: w.withdraw, Scheduler: w.jobs.scheduler, Draining: w.draining.Load,
-		Interrupted: w.telemetry.calls.Interrupted, Imported: w.operations.Arrived, Restore: w.operations.Restore,
+		Interrupted: w.telemetry.calls.Interrupted, Imported: w.operations.Arrived,
+	}
+	if w.storage.valkey != nil {
+		node.Restore = w.operations.Restore
 	}
 	if w.cluster != nil {
 		node.Owner, node.Peers, node.Announce = w.cluster.OwnerOfJob, w.cluster, w.keys.Announce

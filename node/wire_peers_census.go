@@ -198,11 +198,15 @@ func (w *peerWiring) configureCensus(c *api.Config) {
 	if r == nil {
 		return
 	}
-	c.TakeOver = func(ctx context.Context, node string) (int, error) {
-		moved, err := r.TakeOver(ctx, node)
+	c.TakeOver = func(ctx context.Context, node string, all bool) (int, error) {
+		moved, err := r.Group().TakeOver(ctx, node, all)
 		if err == nil {
 			t.Record(census.Dead, t.Region, node)
-			adopted := chans.Go(func() { r.AwaitAdoption(ctx) })
+			adopted := chans.Go(func() {
+				if v := w.storage.valkey; v != nil { // a holder adopts the jobs during the takeover
+					v.AwaitAdoption(ctx)
+				}
+			})
 			t.AwaitTakeover(ctx, node) // so that the operator's next command does not miss the node
 			<-adopted
 			t.Flush(ctx)
@@ -210,7 +214,7 @@ func (w *peerWiring) configureCensus(c *api.Config) {
 		return moved, err
 	}
 	c.Unrestored = func() string {
-		if w.awaitsTakenCopies() {
+		if w.storage.valkey != nil && w.awaitsTakenCopies() {
 			return t.ID
 		}
 		return r.Unrestored()
@@ -219,7 +223,7 @@ func (w *peerWiring) configureCensus(c *api.Config) {
 
 // awaitsTakenCopies reports whether copies from a takeover may be on their way to a store, through this node.
 func (w *peerWiring) awaitsTakenCopies() bool {
-	t, r := &w.census, w.storage.replicator
+	t, r := &w.census, w.storage.valkey
 	takenWithin := func(d time.Duration) bool {
 		return t.TakenOverWithin(d) || w.failover != nil && w.regionMoves.TakenWithin(d)
 	}

@@ -100,7 +100,7 @@ func (w *peerWiring) addCluster(ctx context.Context) error {
 	w.jobs.targets.SetNodes(w.cluster.Nodes())
 	w.keys = keylookup.New(keylookup.Config{
 		SelfID: c.SelfID, Store: w.storage.store, Peers: w.cluster, RouteOwners: owners, Draining: w.draining.Load, Moving: w.mover.Moving,
-		HasValkey: w.cfg.claimsKeys() || w.storage.replicator != nil, Logger: w.deps.Logger, Registerer: w.deps.Registry,
+		HasValkey: w.cfg.claimsKeys() || w.storage.valkey != nil, Logger: w.deps.Logger, Registerer: w.deps.Registry,
 		InValkey: w.findInValkey,
 	})
 	w.keys.Index, _ = w.storage.local.(keylookup.Index)
@@ -115,8 +115,8 @@ func (w *peerWiring) findInValkey(ctx context.Context, q *job.Request) *intake.R
 	if w.cfg.claimsKeys() {
 		return idempotency.Claims{Shared: w.storage.shared}.Find(ctx, q)
 	}
-	copied, _ := w.storage.replicator.Find(ctx, q.Key().Hash()) // after an error, the key stays unknown
-	return keylookup.Describe(copied).For(q)
+	copied, _ := w.storage.valkey.Group().Find(ctx, q.Key().Hash()) // after an error, the key stays unknown
+	return keylookup.Describe(copied.Snapshot()).For(q)
 }
 
 func (w *peerWiring) addMembership() {

@@ -177,7 +177,7 @@ func (w *peerWiring) addFailover() (err error) {
 	w.failover, err = failover.New(failover.Config{
 		Region: w.cfg.Regions.Self, NodeID: w.cfg.memberID(), Mode: w.cfg.Regions.Failover, Takeover: seconds(w.cfg.Replication.TakeoverSeconds),
 		QueuedTTL: w.cfg.QueuedTTL(), KeyTTL: w.cfg.keyRetention(), CompletedTTL: w.cfg.CompletedTTL(), SharedKeys: w.cfg.claimsKeys(),
-		Records: w.regionMoves, Router: w.regions, Store: w.storage.store, Copies: w.storage.replicator, Cluster: w.cluster, Keys: w.keys,
+		Records: w.regionMoves, Router: w.regions, Store: w.storage.store, Copies: w.storage.valkey, Cluster: w.cluster, Keys: w.keys,
 		Order: w.jobs.order, Census: &w.census, Backlog: w.jobs.backlog, MemberProtocol: w.memberProtocol,
 		Taker: w.taker, Holds: w.jobs.holds, Scheduler: w.jobs.scheduler,
 		Unreachable: &reach.Mover{Monitor: w.transport.regionReach, Queues: w.jobs.queueViews}, HasClient: w.jobs.clients.HasWaiter,
@@ -253,7 +253,7 @@ func (w *peerWiring) orphan(ctx context.Context, id job.ID) (s job.Snapshot, fou
 		return s, false
 	}
 	s, found = w.storage.replicator.Orphan(ctx, id)
-	if found || w.failover == nil {
+	if found || w.failover == nil || w.storage.valkey == nil {
 		return s, found
 	}
 	return w.failover.Orphan(ctx, id)
@@ -274,7 +274,7 @@ func (w *peerWiring) addRegionReach() {
 
 // mayBeInOtherRegion suspends a job or webhook that another region may have taken over or is about to get, and reports whether it did.
 func (w *peerWiring) mayBeInOtherRegion(ctx context.Context, q *queue.Queue, lane job.Lane, id job.ID) bool {
-	return w.failover != nil && (w.storage.replicator != nil && w.failover.Hold(ctx, q, lane, id) || w.failover.HoldForDrain(ctx, q, lane, id))
+	return w.failover != nil && (w.storage.valkey != nil && w.failover.Hold(ctx, q, lane, id) || w.failover.HoldForDrain(ctx, q, lane, id))
 }
 
 // MayStart keeps a job from starting while a peer or another region may run it.

@@ -151,7 +151,7 @@ func (w *reportWiring) addFleet() error {
 		},
 	}
 	if w.storage.replicator != nil {
-		service.Copies = w.storage.replicator.CopiesOf
+		service.Copies = w.storage.replicator.Group().CopiesOf
 	}
 	w.register(feature{Name: "fleet", Routes: service.Routes(), Close: peers.Close})
 	return nil
@@ -226,7 +226,7 @@ func (w *reportWiring) conditions(ctx context.Context) (all []diagnosis.Conditio
 
 func (w *reportWiring) valkeyServers() (servers []fleet.Valkey) {
 	var urls []string
-	if w.storage.replicator != nil || w.storage.shared != nil || w.cfg.transcriptsInValkey() {
+	if w.storage.valkey != nil || w.storage.shared != nil || w.cfg.transcriptsInValkey() {
 		urls = append(urls, w.cfg.Valkey.URL)
 	}
 	if w.peers.cluster != nil && w.cfg.Cluster.Provider == providerValkey {
@@ -234,7 +234,7 @@ func (w *reportWiring) valkeyServers() (servers []fleet.Valkey) {
 	}
 	for _, address := range urls {
 		s := fleet.Valkey{Target: w.valkeyTarget(address)}
-		if w.storage.replicator != nil && address == w.cfg.Valkey.URL {
+		if w.storage.valkey != nil && address == w.cfg.Valkey.URL {
 			s.Replication = w.storage.replicator.Status().State
 		}
 		servers = append(servers, s)

@@ -14,7 +14,7 @@ func (w *peerWiring) openState(ctx context.Context) (err error) {
 	c := fleetstate.Config{
 		Self: fleetstate.NodeName{ID: w.cfg.memberID()}, Store: w.storage.pairs, Logger: w.deps.Logger,
 		Sync:     w.storage.local.Sync,
-		Unlisted: func() bool { return w.storage.replicator != nil && len(w.storage.replicator.Strangers()) > 0 },
+		Unlisted: func() bool { return w.storage.valkey != nil && len(w.storage.valkey.Strangers()) > 0 },
 		Released: func() { w.jobs.queue.Reconfigure(nil) },
 	}
 	if w.cfg.Cluster.Enabled {

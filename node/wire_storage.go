@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -15,7 +14,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/fault"
-	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/diskstall"
@@ -41,6 +39,7 @@ type storageParts struct {
 	store, local store.Store
 	pairs        store.KeyValues         // local, or nil if it keeps only jobs
 	replicator   *replication.Replicator // nil without replication
+	valkey       *replication.Valkey     // the same, if the copies are in Valkey
 	superseded   context.Context         // ends when another process has started with this node's ID
 	holders      holder.Roster           // nil unless the copies are on a peer
 	recovery     recovery.Policy
@@ -228,53 +227,6 @@ func (w *storageWiring) spareBytes() (total int64) {
 		}
 	}
 	return total
-}
-
-// addReplication replaces the node's store with one that copies its jobs to Valkey. It must come before any part that writes jobs.
-func (w *storageWiring) addReplication() (err error) {
-	c := w.cfg.Replication
-	if !c.enabled() {
-		return nil
-	}
-	local, ok := w.local.(replication.Local)
-	if !ok {
-		return errors.New("AQUIFER_REPLICATION needs a store with the methods InsertDelayed, Finished and Import")
-	}
-	var region string
-	if w.cfg.Regions.enabled() {
-		region = w.cfg.Regions.Self
-		c.Group += "/" + region
-	}
-	w.replicator, err = replication.New(replication.Config{
-		Local: local, Target: w.valkeyTarget(w.cfg.Valkey.URL), Group: c.Group, NodeID: w.cfg.memberID(), Keys: c.Keys,
-		Cluster: w.cfg.Cluster.describe(), Address: w.cfg.Cluster.self().Address, Region: region,
-		WaitReplicas: c.WaitReplicas, Takeover: seconds(c.TakeoverSeconds), Recovery: w.recovery,
-		Backlog: w.backlog, Logger: w.deps.Logger, Registerer: w.deps.Registry,
-	})
-	if err != nil {
-		return fmt.Errorf("AQUIFER_VALKEY_URL: %w", err)
-	}
-	r := w.replicator
-	w.store, w.superseded = r.Store(), r.Superseded()
-	var routes []mux.Route
-	if w.cfg.Cluster.Enabled {
-		routes = peerRoute(replication.Path, r)
-	}
-	w.register(feature{
-		Name:     "replication",
-		Routes:   routes,
-		Ready:    r.Ready,
-		Diagnose: r.Diagnose,
-		Configure: func(c *api.Config) {
-			c.Orphan, c.TakeOver = r.Orphan, r.TakeOver
-			c.CheckAbsent, c.Unrestored, c.ConfirmCancelled = r.CheckAbsent, r.Unrestored, r.ConfirmCancelled
-		},
-		Health: func(h *api.Health) { h.Replication = new(r.Status()) },
-		Run:    r.Run,
-		Stop:   func(deadline time.Time) error { r.Flush(deadline); return nil },
-		Close:  r.Close,
-	})
-	return nil
 }
 
 // addSharedIdempotency registers the shared idempotency store, if keys or results are kept in Valkey.

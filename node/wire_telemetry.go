@@ -84,7 +84,7 @@ func (w *telemetryWiring) build(ctx context.Context) (err error) {
 			return nil
 		},
 	})
-	if w.storage.replicator != nil {
+	if w.storage.valkey != nil {
 		w.addUsageCopies()
 	}
 	w.calls = w.newCallRecorder()
@@ -119,17 +119,17 @@ func (w *telemetryWiring) newCallRecorder() *calls.Recorder {
 func (w *telemetryWiring) addUsageCopies() {
 	w.register(feature{
 		Name: "usage key rotation",
-		Run:  func(ctx context.Context) error { w.ledger.KeepEncrypted(ctx, w.storage.replicator); return nil },
+		Run:  func(ctx context.Context) error { w.ledger.KeepEncrypted(ctx, w.storage.valkey); return nil },
 	})
 	w.register(feature{
 		Name: "usage copies",
 		Run: func(ctx context.Context) error {
-			w.ledger.KeepCopies(ctx, w.storage.replicator, w.hasRoutes)
+			w.ledger.KeepCopies(ctx, w.storage.valkey, w.hasRoutes)
 			return nil
 		},
 		Stop: flushOnStop(func(ctx context.Context) {
 			if w.hasRoutes() {
-				_ = w.ledger.CompareCopies(ctx, w.storage.replicator, time.Now()) // replication reports an outage of Valkey
+				_ = w.ledger.CompareCopies(ctx, w.storage.valkey, time.Now()) // replication reports an outage of Valkey
 			}
 		}),
 	})

@@ -31,8 +31,8 @@ func (w *userWiring) build(context.Context) error {
 		Sessions: w.sockets.sessions, Usage: w.telemetry.ledger,
 	}
 	local.KeptKeys, _ = w.storage.local.(store.KeyKeeper)
-	if w.storage.replicator != nil {
-		local.UsageCopies = w.storage.replicator
+	if w.storage.valkey != nil {
+		local.UsageCopies = w.storage.valkey
 	}
 	service := &erasure.Service{
 		Local: local, NodeID: w.cfg.memberID(), Region: w.cfg.Regions.Self, Peers: &w.peers.fanout,
@@ -71,7 +71,7 @@ func (w *userWiring) absentMembers() (ids []string) {
 		}
 	}
 	if w.storage.replicator != nil {
-		ids = append(ids, w.storage.replicator.AbsentHolders()...)
+		ids = append(ids, w.storage.replicator.Group().Absent()...)
 	}
 	return slices.Compact(slices.Sorted(slices.Values(ids)))
 }

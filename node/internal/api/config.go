@@ -88,7 +88,7 @@ type Config struct {
 	Cluster Cluster
 	// TakeOver moves the jobs of a dead node to the other nodes, and returns their number or a fault. It is nil
 	// without replication.
-	TakeOver func(ctx context.Context, node string) (int, error)
+	TakeOver func(ctx context.Context, node string, all bool) (int, error)
 	// Clients serves GET /jobs/{id}/response; nil for no such route.
 	Clients *relay.Clients
 	// Via serves named routes; nil for no /via route. ViaOwner is Cluster.ToOwner for their requests, and may be nil.

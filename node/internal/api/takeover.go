@@ -18,7 +18,7 @@ func (h *handler) takeOver(w http.ResponseWriter, r *http.Request) int {
 	all, err := movesAll(r)
 	t := client.Takeover{Node: r.PathValue("node")}
 	if err == nil {
-		t.Jobs, err = h.TakeOver(r.Context(), t.Node)
+		t.Jobs, err = h.TakeOver(r.Context(), t.Node, all)
 	}
 	if fault.Is(err, fault.NotFound) && h.Failover != nil {
 		var move client.RegionMove

@@ -110,8 +110,9 @@ type Config struct {
 	Region Region
 	// Repeated reports what stored operations have done to the job that has a request's key. It may be nil.
 	Repeated func(ctx context.Context, r *job.Request, id job.ID) (cancelled, deleted bool)
-	// Copies is nil unless Store replicates its jobs.
-	Copies Copies
+	// Copies is nil unless Store replicates its jobs. With CopiesInValkey, a new copy is checked against all nodes' keys.
+	Copies         Copies
+	CopiesInValkey bool
 	// FindOnPeers returns the job that has a request's key on another cluster member, or nil. Its errors are faults, which may
 	// wrap ErrKeyUnknown. The Intake calls done once the job is stored or rejected. FindOnPeers may be nil.
 	FindOnPeers func(ctx context.Context, r *job.Request) (found *Remote, done func(), err error)

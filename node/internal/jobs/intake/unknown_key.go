@@ -14,7 +14,7 @@ import (
 var ErrKeyUnknown = errors.New("intake: another node may have the key")
 
 // canAskValkey reports whether accepting a job checks its key against those of all nodes.
-func (in *Intake) canAskValkey() bool { return in.Region != nil || in.Copies != nil }
+func (in *Intake) canAskValkey() bool { return in.Region != nil || in.CopiesInValkey }
 
 // insertUnique is insert for a submission. If only the copies can show that its key is free, it demands a copy, because the
 // store then accepts no job without Valkey's reply.

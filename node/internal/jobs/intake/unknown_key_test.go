@@ -64,7 +64,7 @@ func copiesReturn(err error) func(*intake.Config) { return copiesAt(store.Defaul
 func copiesAt(d store.Durability, err error) func(*intake.Config) {
 	return func(c *intake.Config) {
 		s := copyingStore{c.Store, err, d}
-		c.Store, c.Copies = s, s
+		c.Store, c.Copies, c.CopiesInValkey = s, s, true
 	}
 }
 

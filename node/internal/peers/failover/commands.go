@@ -120,7 +120,7 @@ func (s *Service) TakeOverRegion(ctx context.Context, region string, all bool) (
 // TakeOverNode moves the jobs of a dead node of another region: to its peers if it has any left, and otherwise to this region.
 func (s *Service) TakeOverNode(ctx context.Context, node string, all bool) (client.RegionMove, error) {
 	for _, region := range slices.Sorted(maps.Keys(s.silence())) {
-		switch nodes, err := s.holders(ctx, region, node); {
+		switch nodes, err := s.nodesWithCopies(ctx, region, node); {
 		case err != nil:
 			return client.RegionMove{}, err
 		case len(nodes) == 0:
@@ -149,25 +149,25 @@ func (s *Service) serveTakeover(ctx context.Context, node string) (result takeov
 	if s.Copies == nil {
 		return result, errors.ErrUnsupported
 	}
-	result.Jobs, err = s.Copies.TakeOver(ctx, node)
+	result.Jobs, err = s.Copies.Group().TakeOver(ctx, node, true)
 	if f, ok := errors.AsType[*fault.Error](err); ok {
 		return takeoverResult{Kind: f.Kind, Error: f.Detail}, nil
 	}
 	return result, err
 }
 
-// holders returns the nodes of a region's group, or the one with an ID unless that is empty.
-func (s *Service) holders(ctx context.Context, region, id string) ([]replication.Holder, error) {
-	nodes, err := s.Copies.Region(region).Holders(ctx)
+// nodesWithCopies returns the nodes of a region's group, or the one with an ID unless that is empty.
+func (s *Service) nodesWithCopies(ctx context.Context, region, id string) ([]replication.Member, error) {
+	nodes, err := s.Copies.Region(region).Members(ctx)
 	if err != nil {
 		return nil, fault.Wrap(fault.Unavailable, err, "valkey is unavailable")
 	}
-	return slices.DeleteFunc(nodes, func(n replication.Holder) bool { return id != "" && n.ID != id }), nil
+	return slices.DeleteFunc(nodes, func(n replication.Member) bool { return id != "" && n.ID != id }), nil
 }
 
 // takeOverNow takes the jobs of a region's node, or of all its nodes if id is empty.
 func (s *Service) takeOverNow(ctx context.Context, region, id string, all bool) (client.RegionMove, error) {
-	nodes, err := s.deadHolders(ctx, region, id)
+	nodes, err := s.deadNodes(ctx, region, id)
 	if err != nil {
 		return client.RegionMove{}, err
 	}
@@ -176,7 +176,7 @@ func (s *Service) takeOverNow(ctx context.Context, region, id string, all bool) 
 	} else if len(nodes) == 0 && !r.vacated() {
 		return client.RegionMove{}, cmp.Or[error](s.checkListed(region), fault.New(fault.NotFound, "valkey has no copies of region %q", region))
 	}
-	t := s.newTakeover(region, func(replication.Holder) scope { return scopeOfCommand(all) })
+	t := s.newTakeover(region, func(replication.Member) scope { return scopeOfCommand(all) })
 	if err = t.run(ctx, nodes, 0); err != nil && !fault.Is(err, fault.Conflict) {
 		err = fault.Wrap(fault.Unavailable, err, "the takeover did not finish; repeat the command")
 	}
@@ -197,15 +197,15 @@ func (s *Service) uncopied(region, id string) (n int) {
 	return n
 }
 
-// deadHolders is holders for a region that is gone. It waits for a few renewals to see that.
-func (s *Service) deadHolders(ctx context.Context, region, id string) ([]replication.Holder, error) {
+// deadNodes is holders for a region that is gone. It waits for a few renewals to see that.
+func (s *Service) deadNodes(ctx context.Context, region, id string) ([]replication.Member, error) {
 	if err := s.Ready(); err != nil {
 		return nil, fault.New(fault.Unavailable, "this node takes no jobs, so send the command to another: %v", err)
 	}
-	running := func(n replication.Holder) bool { return n.Lapsed < s.Copies.StaleAfter() }
-	nodes, err := s.holders(ctx, region, "")
+	running := func(n replication.Member) bool { return n.Lapsed < s.Copies.StaleAfter() }
+	nodes, err := s.nodesWithCopies(ctx, region, "")
 	if slices.ContainsFunc(nodes, running) && ctxtime.Sleep(ctx, s.Copies.StaleAfter()) {
-		nodes, err = s.holders(ctx, region, "")
+		nodes, err = s.nodesWithCopies(ctx, region, "")
 	}
 	if err != nil {
 		return nil, err
@@ -213,5 +213,5 @@ func (s *Service) deadHolders(ctx context.Context, region, id string) ([]replica
 	if region == s.Region || slices.ContainsFunc(nodes, running) || len(s.Router.Responding()[region]) > 0 {
 		return nil, fault.New(fault.Conflict, "region %s is running; stop it before you take over its jobs, or run `%s%[1]s`", region, drainCommand)
 	}
-	return slices.DeleteFunc(nodes, func(n replication.Holder) bool { return id != "" && n.ID != id }), nil
+	return slices.DeleteFunc(nodes, func(n replication.Member) bool { return id != "" && n.ID != id }), nil
 }

@@ -57,10 +57,10 @@ type Config struct {
 	Census         *census.Table
 	Router         *redirect.Router
 	Store          store.Store
-	Copies         *replication.Replicator // nil without replication
-	Cluster        *membership.Cluster     // nil without a cluster
-	Keys           *keylookup.Service      // likewise
-	Order          *ordering.Sequencer     // nil if the store has no order keys
+	Copies         *replication.Valkey // nil without replication
+	Cluster        *membership.Cluster // nil without a cluster
+	Keys           *keylookup.Service  // likewise
+	Order          *ordering.Sequencer // nil if the store has no order keys
 
 	Taker     *handoff.Taker
 	Holds     *handoff.Holds

@@ -110,7 +110,7 @@ func (s *Service) receiver(ctx context.Context) *handoff.Taker {
 // copyingImporter gives finished jobs a copy in this region's group.
 type copyingImporter struct {
 	handoff.Importer
-	copies *replication.Replicator
+	copies *replication.Valkey
 }
 
 func (c copyingImporter) Import(ctx context.Context, jobs []store.Handed) (int, error) {

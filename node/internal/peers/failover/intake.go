@@ -28,13 +28,13 @@ func (s *Service) ExtendIntake(c *intake.Config) {
 
 // fleetCopies accepts a duplicate's copy in any region's group.
 type fleetCopies struct {
-	*replication.Replicator
+	*replication.Valkey
 	service *Service
 }
 
 // Confirm implements intake.Copies.
 func (c fleetCopies) Confirm(ctx context.Context, id job.ID) error {
-	err := c.Replicator.Confirm(ctx, id)
+	err := c.Valkey.Confirm(ctx, id)
 	regions, _ := c.service.searchable()
 	if err != nil && slices.ContainsFunc(regions, func(region string) bool { return c.Region(region).Has(ctx, id) }) {
 		return nil

@@ -42,7 +42,7 @@ func (s *Service) takeoverLoop(ctx context.Context) {
 
 // considerTakeover takes the jobs of a silent region if they are this region's to take. It returns when to try again.
 func (s *Service) considerTakeover(ctx context.Context, region string, w *watch) (pause time.Duration, _ error) {
-	nodes, err := s.Copies.Region(region).Holders(ctx)
+	nodes, err := s.Copies.Region(region).Members(ctx)
 	r := s.Records.of(region)
 	if err == nil && r.To == s.Region {
 		err = s.Copies.Region(region).EmptyOutbox(ctx)
@@ -51,7 +51,7 @@ func (s *Service) considerTakeover(ctx context.Context, region string, w *watch)
 		return time.Second, err
 	}
 	s.locked(func() { s.noCopies[region] = len(nodes) == 0 })
-	leaving := slices.DeleteFunc(slices.Clone(nodes), func(n replication.Holder) bool { return scopeOfMode(policyOf(n).Mode) == unresolved })
+	leaving := slices.DeleteFunc(slices.Clone(nodes), func(n replication.Member) bool { return scopeOfMode(policyOf(n).Mode) == unresolved })
 	if len(leaving) == 0 {
 		return repeatInterval, nil
 	}
@@ -69,7 +69,7 @@ func (s *Service) considerTakeover(ctx context.Context, region string, w *watch)
 			return askTimeout, nil
 		}
 	}
-	t := s.newTakeover(region, func(n replication.Holder) scope { return scopeOfMode(policyOf(n).Mode) })
+	t := s.newTakeover(region, func(n replication.Member) scope { return scopeOfMode(policyOf(n).Mode) })
 	if err = t.run(ctx, leaving, p.After); err == nil {
 		w.blocked = t.blocked
 	}
@@ -92,14 +92,14 @@ func (s *Service) stillBlocked(ctx context.Context, blocked map[needs]scope) boo
 type takeover struct {
 	service *Service
 	region  string
-	limit   func(replication.Holder) scope
+	limit   func(replication.Member) scope
 
 	moved   int
 	waiting obstacles
 	blocked map[needs]scope
 }
 
-func (s *Service) newTakeover(region string, limit func(replication.Holder) scope) *takeover {
+func (s *Service) newTakeover(region string, limit func(replication.Member) scope) *takeover {
 	return &takeover{service: s, region: region, limit: limit, waiting: make(obstacles), blocked: make(map[needs]scope)}
 }
 
@@ -116,7 +116,7 @@ const (
 const dueWithin = 5 * time.Minute
 
 // run takes the copies of some nodes, unless a peer has vouched for one within silence.
-func (t *takeover) run(ctx context.Context, nodes []replication.Holder, silence time.Duration) error {
+func (t *takeover) run(ctx context.Context, nodes []replication.Member, silence time.Duration) error {
 	s, group := t.service, t.service.Copies.Region(t.region)
 	s.Records.update(t.region, func(r *record) { r.Taken, r.TakenAt, r.To, r.Done = true, after(r.TakenAt), s.Region, false })
 	s.exchange(ctx)

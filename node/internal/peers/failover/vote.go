@@ -111,7 +111,7 @@ func (s *Service) policyLoop(ctx context.Context) {
 }
 
 // policyOf returns the zero policy for a node whose jobs stay in its region.
-func policyOf(node replication.Holder) (p policy) {
+func policyOf(node replication.Member) (p policy) {
 	if json.Unmarshal([]byte(node.Policy), &p) != nil {
 		return policy{}
 	}

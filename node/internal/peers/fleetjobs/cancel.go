@@ -80,7 +80,7 @@ func (s *Service) cancelPage(ctx context.Context, from Origin, f Filter) (Change
 		found.Next = cursorAt(found.Jobs[rejected].ID)
 	}
 	page.PageEnd = found.end()
-	page.SkippedNodes = s.withAbsentHolders(page.SkippedNodes)
+	page.SkippedNodes = s.withAbsentWithCopies(page.SkippedNodes)
 	return page, nil
 }
 

@@ -28,7 +28,7 @@ func (s *Service) DeleteJob(ctx context.Context, id job.ID, user string) (operat
 		return "", fault.New(fault.Conflict, "%s", why)
 	}
 	if s.hasUnadoptedCopy(ctx, id) {
-		got.Skipped = s.withAbsentHolders(got.Skipped)
+		got.Skipped = s.withAbsentWithCopies(got.Skipped)
 		if len(got.Skipped) == 0 {
 			return "", fault.New(fault.Unavailable,
 				"job %s may remain at Valkey (no node has adopted its copy); repeat the request", id)
@@ -93,15 +93,15 @@ func (s *Service) deletePage(ctx context.Context, _ Origin, f Filter) (ChangePag
 			page.Deleted = append(page.Deleted, j.Summary.JobID)
 		}
 	}
-	page.SkippedNodes = s.withAbsentHolders(slices.Concat(page.SkippedNodes, got.Skipped))
+	page.SkippedNodes = s.withAbsentWithCopies(slices.Concat(page.SkippedNodes, got.Skipped))
 	return page, nil
 }
 
-// withAbsentHolders adds the nodes whose copies in Valkey no filter finds, and returns each node once.
-func (s *Service) withAbsentHolders(skipped []SkippedNode) []SkippedNode {
-	if s.cfg.AbsentHolders != nil {
+// withAbsentWithCopies adds the nodes whose copies in Valkey no filter finds, and returns each node once.
+func (s *Service) withAbsentWithCopies(skipped []SkippedNode) []SkippedNode {
+	if s.cfg.AbsentWithCopies != nil {
 		const why = "it is away, and its jobs in Valkey have not been taken over"
-		for _, id := range s.cfg.AbsentHolders() {
+		for _, id := range s.cfg.AbsentWithCopies() {
 			skipped = append(skipped, SkippedNode{NodeID: id, Error: why, Away: true})
 		}
 	}

@@ -117,8 +117,8 @@ type Deps struct {
 	Unrestored func() string
 	// CheckAbsent returns a fault if a job that no node has found may have a copy.
 	CheckAbsent func(ctx context.Context, id job.ID) error
-	// AbsentHolders returns the former members whose jobs have only their copies.
-	AbsentHolders func() []string
+	// AbsentWithCopies returns the former members whose jobs have only their copies.
+	AbsentWithCopies func() []string
 	// ConfirmCancelled returns a fault until a job's copy has its cancellation.
 	ConfirmCancelled func(ctx context.Context, j *job.Job) error
 	// Orphan returns a job from its copy while no running node has the job.

@@ -107,7 +107,7 @@ func (s *Service) StoreIfAway(ctx context.Context, from Origin, r operations.Req
 	if _, absent := s.cfg.Jobs.Get(ctx, r.Job); absent == nil {
 		return err
 	}
-	o := s.cfg.Operations.StoreForUnreached(ctx, r, namesOf(s.withAbsentHolders(nil)))
+	o := s.cfg.Operations.StoreForUnreached(ctx, r, namesOf(s.withAbsentWithCopies(nil)))
 	return withOperation(err, o.ID)
 }
 

@@ -146,7 +146,7 @@ func (h *Heir) checkGone(ctx context.Context, n Node) error {
 	if h.Copies == nil || errors.Is(evidence, errCloned) {
 		return evidence
 	}
-	switch _, err := h.Copies.TakeOver(ctx, n.ID); {
+	switch _, err := h.Copies.Group().TakeOver(ctx, n.ID, true); {
 	case fault.Is(err, fault.Conflict):
 		return errCloned
 	case fault.Is(err, fault.NotFound):

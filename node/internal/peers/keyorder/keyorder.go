@@ -27,8 +27,9 @@ type Gate struct {
 	Ready   func() error
 	// Order is required with Members.
 	Order *ordering.Sequencer
-	// Copies is nil without replication.
+	// Copies is nil without replication, and Valkey unless the copies are there.
 	Copies *replication.Replicator
+	Valkey *replication.Valkey
 }
 
 // MayAccept implements ordering.Peers. An absent member does not reject the job, because MayStart holds it.
@@ -60,8 +61,8 @@ func (g Gate) MayStart(ctx context.Context, first store.OrderEntry) (waitsFor jo
 
 // find returns the key's jobs in Valkey and on the other members. It returns a fault if there may be more.
 func (g Gate) find(ctx context.Context, q keylookup.OrderQuery) (found ordering.Part, err error) {
-	if g.Copies != nil {
-		found, err = g.Copies.Ordered(ctx, q.Key, q.Next.ID)
+	if g.Valkey != nil {
+		found, err = g.Valkey.Ordered(ctx, q.Key, q.Next.ID)
 		if q.WithoutValkey = err != nil; q.WithoutValkey && g.Copies.Restoring() {
 			return found, err
 		}

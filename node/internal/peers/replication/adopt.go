@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -17,58 +15,15 @@ import (
 // claimWait is how long the peer of a handoff has to claim its copies after an outage, before the giver deletes them.
 const claimWait = 10 * time.Second
 
-// adoptionWait is how long a takeover waits for the nodes that it has given copies.
-const adoptionWait = 10 * time.Second
-
 // errNoRoom means that the node cannot adopt jobs now, for example because it does not know its cluster yet.
 var errNoRoom = errors.New("the node accepts no adopted jobs at present")
 
-// eachPage calls handle with each page of a node's inbox, the due work first. It may repeat a copy that handle leaves there, but only
-// once. An unreadable copy stays in the inbox until it expires or a node with its key reads it.
-func (r *Replicator) eachPage(ctx context.Context, node string, handle func([]jobCopy) error) error {
-	if err := (Region{r: r, group: r.group}).eachWorkPage(ctx, node, time.Time{}, handle); err != nil {
-		return err
-	}
-	var unreadable int
-	var firstErr error
-	for offset := 0; !r.node.Draining(); {
-		copies, bad, err := r.readPage(ctx, r.scripts.page, node, offset)
-		if err != nil {
-			return err
-		}
-		if len(copies)+len(bad) == 0 {
-			r.setUnreadable(node, unreadable, firstErr)
-			break
-		}
-		if unreadable += len(bad); firstErr == nil && len(bad) > 0 {
-			firstErr = bad[0]
-		}
-		if err := handle(copies); err != nil {
-			return err
-		}
-		stay, err := r.count(ctx, r.scripts.countListed, appendIDs(copies, node)...)
-		if err != nil {
-			return err
-		}
-		offset += stay + len(bad)
-	}
-	return nil
-}
-
-func (r *Replicator) readPage(ctx context.Context, page script, node string, offset int) (_ []jobCopy, unreadable []error, _ error) {
-	reply, err := r.run(ctx, page, node, strconv.Itoa(offset), strconv.Itoa(batchJobs), strconv.Itoa(batchBytes))
-	if err != nil {
-		return nil, nil, err
-	}
-	return r.codec.decodePage(reply)
-}
-
-// setUnreadable records the number of unreadable copies in a node's inbox, and logs a change.
-func (r *Replicator) setUnreadable(node string, n int, example error) {
+// SetUnreadable records the number of unreadable copies in a node's inbox, and logs a change.
+func (r *Replicator) SetUnreadable(node string, n int, example error) {
 	if n == 0 {
 		r.unreadable.Delete(node)
 	} else if old, _ := r.unreadable.Swap(node, n); old != n {
-		r.cfg.Logger.Error("copies are unreadable and stay in valkey", "holder", node, "copies", n, "error", example)
+		r.cfg.Logger.Error("copies are unreadable and stay where they are", "node", node, "copies", n, "error", example)
 	}
 }
 
@@ -82,21 +37,9 @@ func (r *Replicator) hasReadable(node string, size int) bool {
 	return known != size
 }
 
-// AwaitAdoption waits until the running nodes have stored the copies in their inboxes, but only for adoptionWait.
-func (r *Replicator) AwaitAdoption(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, adoptionWait)
-	defer cancel()
-	for range ctxtime.Rounds(ctx, r.interval()/5) {
-		if n, err := r.count(ctx, r.scripts.unadopted, strconv.FormatInt(r.staleAfter(), 10)); n == 0 && err == nil {
-			ctxtime.Sleep(ctx, r.interval()*3/2) // a node sees that its inbox is empty at its next renewal
-			return
-		}
-	}
-}
-
 // adoptInbox stores and queues the jobs in the node's inbox.
 func (r *Replicator) adoptInbox(ctx context.Context) error {
-	if !r.hasReadable(r.cfg.NodeID, r.lease.view.Load().inbox) {
+	if !r.hasReadable(r.cfg.NodeID, r.lease.view.Load().Inbox) {
 		return nil
 	}
 	if err := r.restore(ctx); err != nil {
@@ -104,7 +47,7 @@ func (r *Replicator) adoptInbox(ctx context.Context) error {
 	}
 	before, began := r.adopted.Load(), time.Now()
 	silent := make(map[string]bool)
-	err := r.eachPage(ctx, r.cfg.NodeID, func(page []jobCopy) error { return r.adoptPage(ctx, page, silent) })
+	err := r.place.Inbox(ctx, func(page []Copy) error { return r.adoptPage(ctx, page, silent) })
 	if n := r.adopted.Load() - before; n > 0 {
 		r.cfg.Logger.Info("adopted jobs from their copies", "jobs", n, "took", time.Since(began).String())
 	}
@@ -120,20 +63,20 @@ func (r *Replicator) restore(ctx context.Context) error {
 
 // adoptPage stores the copies that the local store lacks, and then moves those that it has from the inbox to the held set. It
 // discards the copies of jobs that have left the store. silent holds the peers that have not responded for an earlier page.
-func (r *Replicator) adoptPage(ctx context.Context, page []jobCopy, silent map[string]bool) (err error) {
+func (r *Replicator) adoptPage(ctx context.Context, page []Copy, silent map[string]bool) (err error) {
 	var work, finished []store.Handed
 	var workBytes, finishedBytes int64
 	var stored []job.ID
-	var gone []write
-	var absent []jobCopy
+	var gone []Write
+	var absent []Copy
 	for _, c := range page {
 		switch s, err := r.cfg.Local.Get(ctx, c.Job.ID); {
 		case err == nil && (s.Job.Moves >= c.Job.Moves || c.pending().doneIn(s)):
 			stored = append(stored, c.Job.ID)
 		case errors.Is(err, store.ErrNotFound) && r.checkpoints.covers(c):
-			gone = append(gone, r.withdrawal(opDiscard, c.Handed)) // the previous process may have rejected the job
+			gone = append(gone, r.withdrawal(OpDiscard, c.Handed)) // the previous process may have rejected the job
 		case errors.Is(err, store.ErrNotFound) && r.node.Deleted != nil && r.node.Deleted(c.Job.ID):
-			gone = append(gone, write{op: opDiscard, id: c.Job.ID})
+			gone = append(gone, Write{Op: OpDiscard, ID: c.Job.ID})
 		default:
 			absent = append(absent, c)
 		}
@@ -185,7 +128,7 @@ func (r *Replicator) importFinished(ctx context.Context, finished []store.Handed
 
 // adoptWork stores and queues jobs with work left. It returns the jobs that the store has not adopted, and adds those to gone that
 // have expired or were handed off.
-func (r *Replicator) adoptWork(ctx context.Context, work []store.Handed, bytes int64, gone []write) (others []job.ID, _ []write, err error) {
+func (r *Replicator) adoptWork(ctx context.Context, work []store.Handed, bytes int64, gone []Write) (others []job.ID, _ []Write, err error) {
 	verdicts, err := r.node.Take(ctx, work, bytes)
 	if err != nil {
 		return nil, nil, err
@@ -199,7 +142,7 @@ func (r *Replicator) adoptWork(ctx context.Context, work []store.Handed, bytes i
 		default:
 			others = append(others, id)
 			if _, err := r.cfg.Local.Get(ctx, id); v == store.Held && errors.Is(err, store.ErrNotFound) {
-				gone = append(gone, write{op: opDiscard, id: id})
+				gone = append(gone, Write{Op: OpDiscard, ID: id})
 			}
 		}
 	}
@@ -207,9 +150,9 @@ func (r *Replicator) adoptWork(ctx context.Context, work []store.Handed, bytes i
 }
 
 // discard deletes the copies of jobs that have left the store, once no peer is expected to claim them.
-func (r *Replicator) discard(ctx context.Context, writes []write) error {
+func (r *Replicator) discard(ctx context.Context, writes []Write) error {
 	v := r.lease.view.Load()
-	if len(writes) == 0 || len(v.renewedAt) > 1 && v.now-v.since < claimWait.Milliseconds() {
+	if len(writes) == 0 || len(v.renewedAt) > 1 && v.Now-v.since < claimWait.Milliseconds() {
 		return nil
 	}
 	return r.exclusively(ctx, func() error { _, err := r.sendUpdates(ctx, writes); return err })

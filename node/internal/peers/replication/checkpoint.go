@@ -99,7 +99,7 @@ func (c *checkpoints) index(process string) int {
 
 // covers reports whether the store has had the job of a copy in its present version. A copy that has moved between nodes since it
 // was stamped has a higher version.
-func (c *checkpoints) covers(copied jobCopy) bool {
+func (c *checkpoints) covers(copied Copy) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	i := c.index(copied.progress.Stamp.Process)

@@ -41,7 +41,7 @@ type seenLeases struct {
 }
 
 // findCleared records the nodes that have stopped or been taken over, once all their work has ended or is in other nodes' stores.
-func (r *Replicator) findCleared(ctx context.Context, seen *seenLeases) error {
+func (r *Valkey) findCleared(ctx context.Context, seen *seenLeases) error {
 	if r.node.Census == nil {
 		return nil
 	}
@@ -72,6 +72,6 @@ func (r *Replicator) findCleared(ctx context.Context, seen *seenLeases) error {
 
 // isCleared reports whether the work under a node's lease is known to have ended since the given renewal, or to be in other stores.
 // In doubt, a repeated job is better than a lost one.
-func (r *Replicator) isCleared(ctx context.Context, node string, renewedAt int64) bool {
+func (r *Valkey) isCleared(ctx context.Context, node string, renewedAt int64) bool {
 	return r.node.Census != nil && renewedAt < r.node.Census.ClearedBefore(node) && r.node.Census.HeirsIntact(ctx, node)
 }

@@ -11,7 +11,8 @@ import (
 
 func TestNodeIsNotClearedWhileItsWorkMayBeOnlyInValkey(t *testing.T) {
 	server := valkeytest.Start(t)
-	r, err := New(Config{Target: link.Target{URL: server.URL()}, Group: "g", NodeID: "a", Logger: slog.New(slog.DiscardHandler)})
+	r, err := NewValkey(Config{NodeID: "a", Logger: slog.New(slog.DiscardHandler)},
+		ValkeyConfig{Target: link.Target{URL: server.URL()}, Group: "g"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,49 +2,15 @@ package replication
 
 import (
 	"bytes"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
-	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
-
-// The operations of writeScript.
-const (
-	opAdd     = "add"     // creates the copy of a new job
-	opClaim   = "claim"   // is opAdd, unless a job outside the local store has the idempotency key
-	opSet     = "set"     // replaces the state
-	opPut     = "put"     // writes the whole copy
-	opDelete  = "delete"  // deletes a copy that this node holds
-	opDiscard = "discard" // is opDelete, but also for a copy in the inbox
-	opCheck   = "check"   // reports whether the copy exists
-)
-
-// The values of write.keep for a job that has work left.
-const (
-	keepQueued     = 0
-	keepDelivering = -1
-)
-
-// write is one operation on a copy.
-type write struct {
-	op    string
-	id    job.ID
-	moves int
-	keep  int64  // the time until a finished job expires, in ms
-	key   string // the hash of the idempotency key; empty if the job has none
-	order string // the hash of the order key in 32 digits, and then the job's number; empty if the job has none
-	// For opSet, job is empty, and any payload means that the copy must already have one.
-	job, state, payload []byte
-}
-
-func (w write) size() int { return len(w.job) + len(w.state) + len(w.payload) }
 
 // progress is the part of a copy that changes.
 type progress struct {
@@ -71,31 +37,30 @@ func newCodec(keys []string) (codec, error) {
 }
 
 // encode returns the write that brings a copy up to date with h.
-func (c codec) encode(op string, h store.Handed, s stamp) (w write, err error) {
+func (c codec) encode(op Op, h store.Handed, s stamp) (w Write, err error) {
 	now, j := time.Now().UnixMilli(), h.Job
-	w = write{op: op, id: j.ID, moves: j.Moves, keep: keepQueued, order: orderOf(j)}
+	w = Write{Op: op, ID: j.ID, Moves: j.Moves, Keep: KeepQueued, order: orderOf(j)}
 	if h.Finished() {
-		w.keep = max(1, h.State.MinExpiry()-now)
+		w.Keep = max(1, h.State.MinExpiry()-now)
 	} else if h.Line() == job.Deliveries {
-		w.keep = keepDelivering
+		w.Keep = KeepDelivering
 	}
 	p := progress{State: h.State, Webhook: h.Webhook, At: now, Stamp: s, Moves: j.Moves, ExpiresAt: h.State.ExpiresAt}
 	p.State.ExpiresAt = h.State.MinExpiry()
-	if w.state, err = c.marshal(j.ID, "state", &p); err != nil {
+	if w.State, err = c.marshal(j.ID, "state", &p); err != nil {
 		return w, err
 	}
-	if op == opSet {
+	if op == OpSet {
 		if hasPayload(h) {
-			w.payload = []byte{1}
+			w.Payload = []byte{1}
 		}
 		return w, nil
 	}
 	if j.HasKey() && h.State.RedrivenAs.IsZero() && h.Snapshot().KeyHold(now) == job.KeyHeld {
-		hash := j.Request.Key().Hash()
-		w.key = hex.EncodeToString(hash[:16])
+		w.Key = KeyName(j.Request.Key().Hash())
 	}
-	if w.job, err = c.marshal(j.ID, "job", j); err == nil && hasPayload(h) {
-		w.payload, err = c.seal(j.ID, "payload", h.Payload)
+	if w.Job, err = c.marshal(j.ID, "job", j); err == nil && hasPayload(h) {
+		w.Payload, err = c.seal(j.ID, "payload", h.Payload)
 	}
 	return w, err
 }
@@ -116,8 +81,8 @@ func (c codec) marshal(id job.ID, field string, v any) ([]byte, error) {
 	return c.seal(id, field, plain)
 }
 
-func (c codec) unmarshal(id job.ID, field, stored string, v any) error {
-	plain, err := c.open(id, field, []byte(stored))
+func (c codec) unmarshal(id job.ID, field string, stored []byte, v any) error {
+	plain, err := c.open(id, field, stored)
 	for bytes.HasPrefix(plain, []byte{arrayOfOne}) {
 		plain = plain[1:]
 	}
@@ -127,51 +92,42 @@ func (c codec) unmarshal(id job.ID, field, stored string, v any) error {
 	return err
 }
 
-// jobCopy is a copy as it was read from Valkey.
-type jobCopy struct {
+// Copy is a copy as it was read from its place.
+type Copy struct {
 	store.Handed
 	progress progress
 	size     int
 }
 
-// decodePage decodes the reply of pageScript or readScript. It returns an error for each copy that is unreadable.
-func (c codec) decodePage(reply valkey.ValkeyMessage) (copies []jobCopy, unreadable []error, err error) {
-	rows, err := reply.ToArray()
+// Decode decodes rows. It returns an error for each copy that is unreadable.
+func (r *Replicator) Decode(rows []Row) (copies []Copy, unreadable []error) {
 	for _, row := range rows {
-		fields, err := row.AsStrSlice()
-		if err != nil {
-			return nil, nil, err
-		}
-		if got, err := c.decode(fields); err != nil {
-			unreadable = append(unreadable, fmt.Errorf("the copy of job %s is unreadable: %w", fields[0], err))
+		if got, err := r.codec.decode(row); err != nil {
+			unreadable = append(unreadable, fmt.Errorf("the copy of job %s is unreadable: %w", row.ID, err))
 		} else {
 			copies = append(copies, got)
 		}
 	}
-	return copies, unreadable, err
+	return copies, unreadable
 }
 
-// decode decodes a copy from its ID, version, job, state and payload.
-func (c codec) decode(fields []string) (got jobCopy, err error) {
-	id, err := job.ParseID(fields[0])
-	if err != nil {
-		return got, err
-	}
+func (c codec) decode(row Row) (got Copy, err error) {
 	var p progress
 	got.Job = new(job.Job)
-	if err := c.unmarshal(id, "job", fields[2], got.Job); err != nil {
+	if err := c.unmarshal(row.ID, "job", row.Job, got.Job); err != nil {
 		return got, err
 	}
-	if err := c.unmarshal(id, "state", fields[3], &p); err != nil {
+	if err := c.unmarshal(row.ID, "state", row.State, &p); err != nil {
 		return got, err
 	}
-	if got.Job.ID != id {
+	if got.Job.ID != row.ID {
 		return got, errors.New("it belongs to another job")
 	}
 	p.State.ExpiresAt = max(p.State.ExpiresAt, p.ExpiresAt)
-	got.State, got.Webhook, got.progress, got.size = p.State, p.Webhook, p, len(fields[2])+len(fields[3])+len(fields[4])
-	if got.Job.Moves, err = strconv.Atoi(fields[1]); err == nil && fields[4] != "" {
-		got.Payload, err = c.open(id, "payload", []byte(fields[4]))
+	got.State, got.Webhook, got.progress = p.State, p.Webhook, p
+	got.Job.Moves, got.size = row.Moves, len(row.Job)+len(row.State)+len(row.Payload)
+	if len(row.Payload) > 0 {
+		got.Payload, err = c.open(row.ID, "payload", row.Payload)
 	}
 	return got, err
 }

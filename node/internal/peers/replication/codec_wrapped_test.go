@@ -16,7 +16,7 @@ func TestJobsThatV0100HasWrappedInArraysAreDecoded(t *testing.T) {
 		var got job.Job
 		stored, err := c.marshal(j.ID, "job", wrapped)
 		if err == nil {
-			err = c.unmarshal(j.ID, "job", string(stored), &got)
+			err = c.unmarshal(j.ID, "job", stored, &got)
 		}
 		if err != nil || got.Request.OrderKey != "key" {
 			t.Errorf("%T: got %+v, %v", wrapped, got, err)

@@ -16,7 +16,7 @@ var stateFaults = map[string]string{
 }
 
 // Diagnose adds the faults and notices of replication to GET /fleet/health.
-func (r *Replicator) Diagnose(f *fleetwire.Findings) {
+func (r *Valkey) Diagnose(f *fleetwire.Findings) {
 	status := r.Status()
 	if text := stateFaults[status.State]; text != "" {
 		f.Faultf("%s", text)

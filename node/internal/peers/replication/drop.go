@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"strconv"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -23,10 +22,7 @@ func (r *Replicator) dropTaken(ctx context.Context, serving bool) error {
 		offers[o.Job.ID] = o
 	}
 	before, began, undropped := r.dropped.Load(), time.Now(), make(map[job.ID]bool)
-	for page, err := range r.scan(ctx, "HSCAN", "taken") {
-		if err == nil && len(page) > 0 && r.cfg.WaitReplicas > 0 {
-			err = r.renew(ctx) // waits for Valkey's replicas, so that a failover cannot undo the takeover of a dropped job
-		}
+	for page, err := range r.place.Taken(ctx) {
 		if err == nil {
 			d := drop{Replicator: r, serving: serving, offers: offers, undropped: undropped}
 			err = d.apply(ctx, page)
@@ -54,25 +50,23 @@ type drop struct {
 	undropped map[job.ID]bool
 }
 
-// apply drops the jobs of a page, which alternates IDs and versions, and removes their entries.
-func (d *drop) apply(ctx context.Context, page []string) error {
+// apply drops the jobs of a page, and removes their entries.
+func (d *drop) apply(ctx context.Context, page []Version) error {
 	defer func() {
 		for _, id := range d.locked {
 			d.node.Scheduler.Unlock(id)
 		}
 	}()
-	var settled []string
-	versions := make(map[job.ID]string)
-	for i := 0; i+1 < len(page); i += 2 {
-		id, _ := job.ParseID(page[i])
-		version, _ := strconv.Atoi(page[i+1])
-		versions[id] = page[i+1]
-		if done, err := d.add(ctx, id, version); err != nil {
+	var settled []Version
+	versions := make(map[job.ID]int)
+	for _, entry := range page {
+		versions[entry.ID] = entry.Moves
+		if done, err := d.add(ctx, entry.ID, entry.Moves); err != nil {
 			return err
 		} else if done {
-			settled = append(settled, page[i], page[i+1])
+			settled = append(settled, entry)
 		} else {
-			d.undropped[id] = true
+			d.undropped[entry.ID] = true
 		}
 	}
 	offered, err := d.cfg.Local.Offer(ctx, takenBy, d.work)
@@ -83,7 +77,8 @@ func (d *drop) apply(ctx context.Context, page []string) error {
 		return err
 	}
 	for _, h := range offered {
-		if settled = append(settled, h.Job.ID.String(), versions[h.Job.ID]); d.serving {
+		settled = append(settled, Version{h.Job.ID, versions[h.Job.ID]})
+		if d.serving {
 			d.node.Release(h)
 		}
 		d.updater.copied(h.Job.ID)
@@ -93,8 +88,7 @@ func (d *drop) apply(ctx context.Context, page []string) error {
 	if err := d.cfg.Local.Sync(ctx); err != nil { // a power cut must not bring back a job whose entry is gone
 		return err
 	}
-	_, err = d.run(ctx, d.scripts.clearTaken, settled...)
-	return err
+	return d.place.ClearTaken(ctx, settled)
 }
 
 // add adds a job to those to delete if it is waiting and older than version. It reports whether the job needs nothing more.
@@ -133,7 +127,7 @@ func (d *drop) add(ctx context.Context, id job.ID, version int) (done bool, err 
 // deleteIfElsewhere deletes a finished job that another region has taken unfinished. Within a group the outcome wins, but that region
 // never sees it. A client that repeats its cancellation must therefore reach that region's job.
 func (d *drop) deleteIfElsewhere(ctx context.Context, id job.ID) error {
-	left, err := d.leftRegion(ctx, id)
+	left, err := d.place.Left(ctx, id)
 	if deleter, ok := d.cfg.Local.(store.Deleter); ok && left {
 		return deleter.Delete(ctx, []job.ID{id})
 	}

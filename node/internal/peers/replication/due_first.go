@@ -51,7 +51,7 @@ return {#ARGV - 4, page}
 
 // eachWorkPage calls handle with the copies in a node's inbox that have work left, the earliest first. It leaves out those that are
 // unreadable, arrive meanwhile, or are due after dueBy, unless that is zero.
-func (g Region) eachWorkPage(ctx context.Context, node string, dueBy time.Time, handle func([]jobCopy) error) error {
+func (g Region) eachWorkPage(ctx context.Context, node string, dueBy time.Time, handle func([]Copy) error) error {
 	r := g.r
 	due, err := g.dueTimes(ctx, node)
 	if err != nil {
@@ -73,7 +73,7 @@ func (g Region) eachWorkPage(ctx context.Context, node string, dueBy time.Time, 
 }
 
 // pick reads the first copies of a list, and returns how many IDs they cover.
-func (g Region) pick(ctx context.Context, node string, ids []string) (page []jobCopy, covered int64, _ error) {
+func (g Region) pick(ctx context.Context, node string, ids []string) (page []Copy, covered int64, _ error) {
 	reply, err := g.r.run(ctx, g.in(g.r.scripts.pick), append([]string{node, strconv.Itoa(batchBytes)}, ids...)...)
 	if err != nil {
 		return nil, 0, err
@@ -83,7 +83,7 @@ func (g Region) pick(ctx context.Context, node string, ids []string) (page []job
 		covered, err = parts[0].AsInt64()
 	}
 	if err == nil {
-		page, _, err = g.r.codec.decodePage(parts[1])
+		page, _, err = g.r.decodePage(parts[1])
 	}
 	return page, covered, err
 }
@@ -101,7 +101,7 @@ func (g Region) dueTimes(ctx context.Context, node string) (map[string]int64, er
 			name, state, key := fields[0], fields[1], fields[2]
 			var p progress
 			if id, err := job.ParseID(name); err == nil && state != "" {
-				_ = g.r.codec.unmarshal(id, "state", state, &p) // the copy then counts as due
+				_ = g.r.codec.unmarshal(id, "state", []byte(state), &p) // the copy then counts as due
 			}
 			if p.State.Parked() {
 				parked[name] = key

@@ -18,7 +18,8 @@ func (r *Replicator) CopyEarly(ctx context.Context, s *job.Snapshot, claim early
 	if claim.Key != "" {
 		arg, _ = json.Marshal([]string{claim.Key, claim.Value, strconv.FormatInt(claim.TTL.Milliseconds(), 10), claim.Marker}) // cannot fail
 	}
-	if !isCopied(s.Job) || arg != nil && in.claimsApart.Load() || ticket.Enter(bulk.Copy) != nil {
+	cannotClaim := arg != nil && (!r.traits.Shared || in.claimsApart.Load())
+	if !isCopied(s.Job) || cannotClaim || ticket.Enter(bulk.Copy) != nil {
 		return nil
 	}
 	h := store.Handed{Job: s.Job, State: s.State}
@@ -31,7 +32,7 @@ func (r *Replicator) CopyEarly(ctx context.Context, s *job.Snapshot, claim early
 		c.unlock()
 		return nil
 	}
-	claimed := arg != nil && c.outcome == outcomeOK
+	claimed := arg != nil && c.outcome == OutcomeOK
 	if claimed {
 		claim.Granted()
 	}

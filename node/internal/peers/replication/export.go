@@ -97,20 +97,20 @@ type Export struct {
 	Moves    func(store.Handed) bool
 }
 
-// TakeOver moves copies of a node to the inboxes of this region, unless the node has renewed its lease since Holders. It returns how
+// TakeOver moves copies of a node to the inboxes of this region, unless the node has renewed its lease since Members. It returns how
 // many of them have work left, and how many copies it could not read.
-func (g Region) TakeOver(ctx context.Context, node Holder, e Export) (moved, unreadable int, _ error) {
+func (g Region) TakeOver(ctx context.Context, node Member, e Export) (moved, unreadable int, _ error) {
 	r := g.r
 	left, err := r.count(ctx, g.in(r.scripts.revoke), node.ID, strconv.FormatInt(node.renewedAt, 10), strconv.FormatInt(e.Silence.Milliseconds(), 10))
 	if left < 0 {
-		err = isRunning(node.ID)
+		err = IsRunning(node.ID)
 	}
 	if err != nil || left == 0 {
 		return 0, 0, err
 	}
 	offset := 0
-	export := func(page []jobCopy) error {
-		leaving := slices.DeleteFunc(page, func(c jobCopy) bool { return !e.Moves(c.Handed) })
+	export := func(page []Copy) error {
+		leaving := slices.DeleteFunc(page, func(c Copy) bool { return !e.Moves(c.Handed) })
 		n, err := g.export(ctx, node.ID, leaving)
 		moved, offset = moved+n, offset+len(page)-len(leaving)
 		return err
@@ -131,7 +131,7 @@ func (g Region) TakeOver(ctx context.Context, node Holder, e Export) (moved, unr
 }
 
 // export takes copies of a node through all three steps, and returns how many of them have work left.
-func (g Region) export(ctx context.Context, node string, page []jobCopy) (int, error) {
+func (g Region) export(ctx context.Context, node string, page []Copy) (int, error) {
 	if len(page) == 0 {
 		return 0, nil
 	}
@@ -140,12 +140,12 @@ func (g Region) export(ctx context.Context, node string, page []jobCopy) (int, e
 	case err != nil:
 		return 0, err
 	case n < 0:
-		return 0, isRunning(node)
+		return 0, IsRunning(node)
 	}
 	return n, g.takeFromOutbox(ctx, len(page))
 }
 
-func (g Region) outbox() string { return outboxPrefix + g.r.cfg.Region }
+func (g Region) outbox() string { return outboxPrefix + g.r.settings.Region }
 
 // EmptyOutbox completes the moves from the region to this one.
 func (g Region) EmptyOutbox(ctx context.Context) error { return g.takeFromOutbox(ctx, math.MaxInt) }
@@ -168,26 +168,28 @@ func (g Region) takeFromOutbox(ctx context.Context, copies int) error {
 	return nil
 }
 
-func (r *Replicator) importCopies(ctx context.Context, page []jobCopy) error {
+func (r *Valkey) importCopies(ctx context.Context, page []Copy) error {
 	args := []string{r.codec.keyID()}
 	for _, c := range page {
-		w, err := r.codec.encode(opPut, c.Handed, stamp{}) // no store of this region has had the job
-		if err == nil {
-			w.op, err = r.newOwner(ctx, c.Job)
-		}
+		w, err := r.codec.encode(OpPut, c.Handed, stamp{}) // no store of this region has had the job
 		if err != nil {
 			return err
 		}
+		owner, err := r.newOwner(ctx, c.Job)
+		if err != nil {
+			return err
+		}
+		w.Op = Op(owner)
 		args = w.appendTo(args)
 	}
-	got, err := r.runAndWait(ctx, r.link, r.cfg.WaitReplicas, r.scripts.importCopies, args...)
+	got, err := r.runAndWait(ctx, r.link, r.settings.WaitReplicas, r.scripts.importCopies, args...)
 	if err == nil && !got.confirmed {
 		return errUnavailable
 	}
 	return err
 }
 
-func appendIDs(copies []jobCopy, args ...string) []string {
+func appendIDs(copies []Copy, args ...string) []string {
 	for _, c := range copies {
 		args = append(args, c.Job.ID.String())
 	}

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -21,7 +22,7 @@ type pendingWork struct {
 	WebhookAt int64 `json:"webhook_at,omitzero"`
 }
 
-func (c jobCopy) pending() pendingWork {
+func (c Copy) pending() pendingWork {
 	w := pendingWork{ID: c.Job.ID.String()}
 	if c.Line() == job.Deliveries {
 		w.WebhookAt = c.progress.At
@@ -49,7 +50,7 @@ func (r *Replicator) doneHere(ctx context.Context, work []pendingWork) (ids []st
 }
 
 // passOnDone moves the copies whose work a peer has done to that peer's inbox, and returns the others.
-func (r *Replicator) passOnDone(ctx context.Context, copies []jobCopy, silent map[string]bool) ([]jobCopy, error) {
+func (r *Replicator) passOnDone(ctx context.Context, copies []Copy, silent map[string]bool) ([]Copy, error) {
 	var work []pendingWork
 	for _, c := range copies {
 		if !c.Finished() {
@@ -65,7 +66,7 @@ func (r *Replicator) passOnDone(ctx context.Context, copies []jobCopy, silent ma
 	}
 	for peer, ids := range doneAt {
 		var done []store.Handed
-		var rest []jobCopy
+		var rest []Copy
 		for _, c := range copies {
 			if slices.Contains(ids, c.Job.ID.String()) {
 				done = append(done, c.Handed)
@@ -84,12 +85,11 @@ func (r *Replicator) passOnDone(ctx context.Context, copies []jobCopy, silent ma
 // doneAtPeers returns the IDs of the work that each peer has done. It skips the peers in silent, and adds those that do not
 // respond, so that a peer that hangs delays only one page of an inbox.
 func (r *Replicator) doneAtPeers(ctx context.Context, work []pendingWork, silent map[string]bool) (map[string][]string, error) {
-	var peers []string
-	for node := range r.lease.view.Load().renewedAt {
-		if node != r.cfg.NodeID && !silent[node] {
-			peers = append(peers, node)
-		}
+	peers, err := r.group.Others(ctx)
+	if err != nil {
+		return nil, err
 	}
+	peers = slices.DeleteFunc(peers, func(m cluster.Member) bool { return silent[m.ID] })
 	body, _ := json.Marshal(query{Work: work}) // a query is always valid JSON
 	responses := make([]*running, len(peers))
 	var asking errgroup.Group
@@ -105,9 +105,9 @@ func (r *Replicator) doneAtPeers(ctx context.Context, work []pendingWork, silent
 	done := make(map[string][]string)
 	for i, peer := range peers {
 		if responses[i] == nil {
-			silent[peer] = true
+			silent[peer.ID] = true
 		} else if len(responses[i].Done) > 0 {
-			done[peer] = responses[i].Done
+			done[peer.ID] = responses[i].Done
 		}
 	}
 	return done, nil

@@ -38,22 +38,22 @@ type inserter struct {
 }
 
 func (in *inserter) init() {
-	in.name, in.wake, in.epoch = "insert", make(chan struct{}, 1), 1
+	in.name, in.wake, in.epoch = Inserter, make(chan struct{}, 1), 1
 	in.jobs, in.keys = make(map[job.ID]int64), make(map[job.KeyHash]chan struct{})
 }
 
 // newCopy is the copy of a new job on its way to Valkey.
 type newCopy struct {
-	write
+	Write
 	unlock  func()
 	decides bool // the job is stored only after the reply
 	done    sync.WaitGroup
 	// The fields below may be read after done.
-	outcome    string // empty without a reply
-	confirmed  bool   // Valkey has the copy
-	replicated bool   // and will keep it
-	refused    bool   // the copy is too large for Valkey
-	duplicate  job.ID // the job that has the idempotency key, or zero
+	outcome    Outcome // empty without a reply
+	confirmed  bool    // Valkey has the copy
+	replicated bool    // and will keep it
+	refused    bool    // the copy is too large for Valkey
+	duplicate  job.ID  // the job that has the idempotency key, or zero
 }
 
 type demandKey struct{}
@@ -94,7 +94,7 @@ func (r *Replicator) insert(
 	if c.decides {
 		r.awaitClaim(c, j)
 		if !c.duplicate.IsZero() {
-			return duplicateOf(r.holder(ctx, c.duplicate))
+			return duplicateOf(r.holderOfKey(ctx, c.duplicate))
 		}
 		if demanded && !c.replicated {
 			r.withdraw(c, h) // the copy may have arrived after all
@@ -124,7 +124,7 @@ func (r *Replicator) insert(
 func (r *Replicator) awaitClaim(c *newCopy, j *job.Job) {
 	c.done.Wait()
 	if !c.duplicate.IsZero() && j.Supersedes(c.duplicate) {
-		c.op, c.outcome, c.duplicate = opAdd, "", job.ID{}
+		c.Op, c.outcome, c.duplicate = OpAdd, "", job.ID{}
 		r.inserter.enqueue(c)
 		c.done.Wait()
 	}
@@ -133,7 +133,7 @@ func (r *Replicator) awaitClaim(c *newCopy, j *job.Job) {
 // awaitDeletion waits until the updater has deleted the copy of a job that was not stored. The caller then releases the job's claim.
 // In the other order, a repeat that waits for that claim would find the copy, and then wait for a node that cannot store the job.
 func (r *Replicator) awaitDeletion(ctx context.Context, c *newCopy) {
-	if c.outcome == outcomeOK {
+	if c.outcome == OutcomeOK {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 		defer cancel()
 		_ = r.copyChanged(ctx) // after an error, the job stays marked
@@ -157,15 +157,16 @@ func (r *Replicator) beginInsert(ctx context.Context, h store.Handed, decides bo
 			return nil, got.Holder, err
 		}
 	}
-	c, op := &newCopy{unlock: unlock, decides: decides || !r.lease.view.Load().alone()}, opAdd
-	if c.decides {
+	shared := r.traits.Shared
+	c, op := &newCopy{unlock: unlock, decides: decides || shared && !r.lease.view.Load().alone()}, OpAdd
+	if c.decides && shared {
 		op = opClaim
 	}
 	if !r.state().reachable() {
 		return c, nil, nil
 	}
 	if w, err := r.codec.encode(op, h, r.stamp()); err == nil { // the updater reports an error
-		c.write, c.payload = w, claim
+		c.Write, c.Payload = w, claim
 		r.inserter.enqueue(c)
 	}
 	return c, nil, nil
@@ -180,7 +181,7 @@ func duplicateOf(h store.Holder, err error) (store.Inserted, error) {
 
 // notReplicated returns the fault for a request that demands a copy and cannot get one.
 func (r *Replicator) notReplicated(refused bool) error {
-	why := "valkey has not confirmed the copy"
+	why := r.traits.Name + " has not confirmed the copy"
 	if state := r.state(); state != healthy {
 		why = "the state of replication is " + state.String()
 	} else if refused {
@@ -262,9 +263,9 @@ func (r *Replicator) insertLoop(ctx context.Context) {
 
 // sendNew sends the first copies as one batch, and returns their number.
 func (r *Replicator) sendNew(ctx context.Context, waiting []*newCopy) int {
-	batch := make([]write, takeBatch(waiting))
+	batch := make([]Write, takeBatch(waiting))
 	for i := range batch {
-		batch[i] = waiting[i].write
+		batch[i] = waiting[i].Write
 	}
 	outcomes, confirmed, err := r.send(ctx, &r.inserter.writer, batch)
 	for i, c := range waiting[:len(batch)] {
@@ -274,12 +275,12 @@ func (r *Replicator) sendNew(ctx context.Context, waiting []*newCopy) int {
 		switch {
 		case err != nil:
 			c.refused = errors.Is(err, errRefused)
-		case c.outcome == outcomeOK:
+		case c.outcome == OutcomeOK:
 			c.confirmed, c.replicated = confirmed, confirmed && r.lease.view.Load().keepsCopies()
-		case c.outcome == outcomeFull:
+		case c.outcome == OutcomeFull:
 			r.setState(full, nil)
 		default:
-			c.duplicate, _ = job.ParseID(c.outcome)
+			c.duplicate, _ = job.ParseID(string(c.outcome))
 		}
 		c.done.Done()
 	}

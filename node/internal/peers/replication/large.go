@@ -30,9 +30,9 @@ type refusals struct {
 }
 
 // takeBatch returns how many of the writes form the next batch. That is at least one.
-func takeBatch[W interface{ size() int }](writes []W) (n int) {
+func takeBatch[W interface{ Size() int }](writes []W) (n int) {
 	for bytes := 0; n < min(len(writes), batchJobs); n++ {
-		if bytes += writes[n].size(); n > 0 && bytes > batchBytes {
+		if bytes += writes[n].Size(); n > 0 && bytes > batchBytes {
 			break
 		}
 	}
@@ -40,14 +40,11 @@ func takeBatch[W interface{ size() int }](writes []W) (n int) {
 }
 
 // sendLarge is send for one large copy.
-func (r *Replicator) sendLarge(ctx context.Context, w *writer, x write) (outcomes []string, confirmed bool, err error) {
+func (r *Replicator) sendLarge(ctx context.Context, w *writer, x Write) (outcomes []Outcome, confirmed bool, err error) {
 	if r.refusals.skip(x) {
 		return nil, false, errRefused
 	}
-	pinging, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	_ = w.largeLink.Connect(pinging) // replaces a connection that the server has closed since the last copy
-	outcomes, confirmed, err = r.sendOn(ctx, w.largeLink, w, []write{x})
+	outcomes, confirmed, err = r.sendWithLease(ctx, w, []Write{x})
 	if err == nil {
 		r.refusals.accepted(x)
 		return outcomes, confirmed, nil
@@ -56,17 +53,17 @@ func (r *Replicator) sendLarge(ctx context.Context, w *writer, x write) (outcome
 		return nil, false, err
 	}
 	r.refusals.refused(x, r.interval())
-	r.cfg.Logger.Warn("valkey did not accept a large copy; check its proto-max-bulk-len", "job_id", x.id.String(), "bytes", x.size(), "error", err)
+	r.cfg.Logger.Warn("valkey did not accept a large copy; check its proto-max-bulk-len", "job_id", x.ID.String(), "bytes", x.Size(), "error", err)
 	return nil, false, fmt.Errorf("%w: %w", errRefused, err)
 }
 
 // skip reports whether a copy is too large to be sent now, and if so, records its job.
-func (f *refusals) skip(x write) bool {
+func (f *refusals) skip(x Write) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	skip := x.size() >= f.size && time.Now().Before(f.until)
+	skip := x.Size() >= f.size && time.Now().Before(f.until)
 	if skip {
-		f.jobs[x.id] = struct{}{}
+		f.jobs[x.ID] = struct{}{}
 	}
 	return skip
 }
@@ -81,17 +78,17 @@ func (f *refusals) waits(id job.ID) bool {
 
 // refused starts a delay, which is twice the previous one, or else first. The size of an earlier refusal is forgotten:
 // that copy may have failed by chance, and would otherwise wait for as long as a larger one keeps failing.
-func (f *refusals) refused(x write, first time.Duration) {
+func (f *refusals) refused(x Write, first time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.size, f.delay = x.size(), backoff.Next(f.delay, first, maxRefusalDelay)
-	f.until, f.jobs = time.Now().Add(f.delay), map[job.ID]struct{}{x.id: {}}
+	f.size, f.delay = x.Size(), backoff.Next(f.delay, first, maxRefusalDelay)
+	f.until, f.jobs = time.Now().Add(f.delay), map[job.ID]struct{}{x.ID: {}}
 }
 
-func (f *refusals) accepted(x write) {
+func (f *refusals) accepted(x Write) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if x.size() >= f.size {
+	if x.Size() >= f.size {
 		f.size, f.delay, f.until, f.jobs = 0, 0, time.Time{}, nil
 	}
 }

@@ -13,11 +13,12 @@ import (
 )
 
 // copyOfSize returns a write that needs no encoded job, because Valkey applies its size limit before the script runs.
-func copyOfSize(size int) write { return write{op: opCheck, payload: make([]byte, size)} }
+func copyOfSize(size int) Write { return Write{Op: OpCheck, Payload: make([]byte, size)} }
 
 func TestRefusedCopyDoesNotFailTheOtherWritersCopy(t *testing.T) {
 	server := valkeytest.Start(t, "--proto-max-bulk-len", "2mb")
-	r, err := New(Config{Target: link.Target{URL: server.URL()}, NodeID: "a", Takeover: time.Minute, Logger: slog.New(slog.DiscardHandler)})
+	r, err := NewValkey(Config{NodeID: "a", Takeover: time.Minute, Logger: slog.New(slog.DiscardHandler)},
+		ValkeyConfig{Target: link.Target{URL: server.URL()}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
-	"strconv"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -13,18 +13,32 @@ import (
 
 // Get returns a job from its copy, or store.ErrNotFound. Other errors are faults.
 func (r *Replicator) Get(ctx context.Context, id job.ID) (job.Snapshot, error) {
-	return r.readCopy(ctx, r.scripts.read, id.String())
+	c, err := r.group.Get(ctx, id, false)
+	return c.Snapshot(), err
 }
 
-// Find is Region.Find for the node's own group.
-func (r *Replicator) Find(ctx context.Context, key job.KeyHash) (job.Snapshot, error) {
-	return r.Region(r.cfg.Region).Find(ctx, key)
-}
-
-// Orphan returns a job from its copy if no running node has the job: its holder is gone, or has yet to adopt it.
+// Orphan returns a job from its copy if no running node has the job: its node is gone, or has yet to adopt it.
 func (r *Replicator) Orphan(ctx context.Context, id job.ID) (job.Snapshot, bool) {
-	s, err := r.readCopy(ctx, r.scripts.read, id.String(), strconv.FormatInt(r.staleAfter(), 10))
-	return s, err == nil
+	c, err := r.group.Get(ctx, id, true)
+	return c.Snapshot(), err == nil
+}
+
+// NeverCopied returns the part of a former node's work that has no copy and has not been taken from that node.
+func (r *Replicator) NeverCopied(ctx context.Context, node string, work []store.Handed) (rest []store.Handed, _ error) {
+	ids := make([]job.ID, len(work))
+	for i, h := range work {
+		ids[i] = h.Job.ID
+	}
+	copied, err := r.group.WereCopied(ctx, node, ids)
+	if err != nil {
+		return nil, err
+	}
+	for i, h := range work {
+		if !copied[i] {
+			rest = append(rest, h)
+		}
+	}
+	return rest, nil
 }
 
 // longestLookup is how long a lookup is assumed to need, at most, to ask all nodes for a job. Nothing enforces it.
@@ -40,56 +54,28 @@ func (r *Replicator) CheckAbsent(ctx context.Context, id job.ID) error {
 	case err != nil, s.State.Phase().Ended() && time.Since(time.UnixMilli(s.State.EndedAt)) > longestLookup:
 		return err
 	}
-	return &fault.Error{Kind: fault.Unavailable, Detail: "job " + id.String() + " has a copy in Valkey, but no node has returned it", RetryAfter: time.Second}
+	return &fault.Error{Kind: fault.Unavailable, Detail: "job " + id.String() + " has a copy, but no node has returned it", RetryAfter: time.Second}
 }
 
 // Unrestored returns the node's ID while it may have jobs to restore from their copies, and otherwise "".
 func (r *Replicator) Unrestored() string {
 	v := r.lease.view.Load()
 	newDisk := len(r.checkpoints.processes()) <= 1 // after any other restart, the inbox has the jobs of the store
-	if v.now == 0 || newDisk && v.inbox > r.unreadableCopies() {
+	unread := newDisk && v.Inbox > r.unreadableCopies()
+	if r.Restoring() && (v.Now == 0 || unread) {
 		return r.cfg.NodeID
 	}
 	return ""
 }
 
-func (r *Replicator) readCopy(ctx context.Context, read script, args ...string) (job.Snapshot, error) {
-	if !r.state().reachable() {
-		return job.Snapshot{}, copyUnreadable(errUnavailable)
-	}
-	reply, err := r.run(ctx, read, args...)
-	if err != nil {
-		return job.Snapshot{}, copyUnreadable(err)
-	}
-	copies, unreadable, err := r.codec.decodePage(reply)
-	switch err = errors.Join(append(unreadable, err)...); {
-	case err != nil:
-		return job.Snapshot{}, copyUnreadable(err)
-	case len(copies) == 0:
-		return job.Snapshot{}, store.ErrNotFound
-	}
-	return copies[0].Snapshot(), nil
-}
-
-func copyUnreadable(err error) error {
+// CopyUnreadable returns the fault of a lookup that could not read a copy. err may be nil.
+func CopyUnreadable(err error) error {
 	return &fault.Error{Kind: fault.Unavailable, Detail: "the job's copy cannot be read now", RetryAfter: time.Second, Err: err}
-}
-
-// holder describes a job outside the local store that has an idempotency key.
-func (r *Replicator) holder(ctx context.Context, id job.ID) (store.Holder, error) {
-	s, err := r.readCopy(ctx, r.scripts.original, id.String())
-	switch {
-	case errors.Is(err, store.ErrNotFound): // it has just expired or was withdrawn, so a retry gets the key
-		return store.Holder{}, copyUnreadable(nil)
-	case err != nil:
-		return store.Holder{}, err
-	}
-	return store.Holder{ID: id, Payload: s.Job.Request.Payload()}, nil
 }
 
 // Confirm returns a fault unless a job has a copy.
 func (r *Replicator) Confirm(_ context.Context, id job.ID) error {
-	c := &newCopy{op: opCheck, id: id}
+	c := &newCopy{Op: OpCheck, ID: id}
 	if r.state().reachable() {
 		r.inserter.enqueue(c) // concurrent callers share a round trip
 	}
@@ -106,11 +92,11 @@ func (r *Replicator) ConfirmCancelled(ctx context.Context, j *job.Job) error {
 	}
 	r.markChanged(j.ID) // the worker may not have done so yet
 	confirmed := r.ConfirmOutcomes(ctx, []job.ID{j.ID})
-	if mayBeTaken := r.lease.view.Load().taken > 0 || r.lease.overruled.Load(); confirmed && mayBeTaken && r.MayHaveCopy(ctx, j.ID) {
-		left, err := r.leftRegion(ctx, j.ID)
+	if mayBeTaken := r.lease.view.Load().Taken > 0 || r.lease.overruled.Load(); confirmed && mayBeTaken && r.MayHaveCopy(ctx, j.ID) {
+		left, err := r.place.Left(ctx, j.ID)
 		confirmed = !left && err == nil
 	}
-	if confirmed && r.cfg.Region != "" {
+	if confirmed && r.mayLeave {
 		// deleteIfElsewhere may have run since the cancellation. It deletes the job before the entry in the taken list, so this check
 		// must come last.
 		_, err := r.cfg.Local.Get(ctx, j.ID)
@@ -119,19 +105,42 @@ func (r *Replicator) ConfirmCancelled(ctx context.Context, j *job.Job) error {
 	if confirmed {
 		return nil
 	}
-	return &fault.Error{Kind: fault.Unavailable, Detail: "the job is cancelled on its node, but not yet in its copy in Valkey", RetryAfter: time.Second}
-}
-
-// TakenOver reports whether Valkey has no copy left in the name of a node, because others have taken them over.
-func (r *Replicator) TakenOver(node string) bool {
-	if !r.state().reachable() {
-		return false
-	}
-	v := r.lease.view.Load()
-	_, listed := v.renewedAt[node]
-	return !listed && v.now >= v.completeAt
+	return &fault.Error{Kind: fault.Unavailable, Detail: "the job is cancelled on its node, but not yet in its copy", RetryAfter: time.Second}
 }
 
 // LostSince reports whether this process has seen Valkey lose data after a time in Unix ms. TakenOver then proves nothing about a node
 // that has not run since.
 func (r *Replicator) LostSince(at int64) bool { return r.lease.view.Load().completeAt > at }
+
+// ConfirmOutcomes copies the outcomes of jobs that have ended, and reports whether no older copy can run any of them again.
+func (r *Replicator) ConfirmOutcomes(ctx context.Context, ended []job.ID) bool {
+	err := r.copyChanged(ctx) // concurrent callers share its round trip
+	if err == nil && r.resync.due.Load() {
+		err = r.update(ctx, ended) // markChanged may have skipped them
+	}
+	if err == nil && r.state() != replicasBehind {
+		return true
+	}
+	return !slices.ContainsFunc(ended, func(id job.ID) bool { return !r.acceptedWithoutCopy(ctx, id) })
+}
+
+func (r *Replicator) acceptedWithoutCopy(ctx context.Context, id job.ID) bool {
+	s, err := r.cfg.Local.Get(ctx, id)
+	acceptedHere := err == nil && s.Job.Moves == 0
+	r.updater.mu.Lock()
+	defer r.updater.mu.Unlock()
+	_, missing := r.updater.missing[id]
+	return acceptedHere && missing
+}
+
+// Restoring is Place.Restoring.
+func (r *Replicator) Restoring() bool { return r.place.Restoring() }
+
+// Lists is Group.Lists.
+func (r *Replicator) Lists(node string) bool { return r.group.Lists(node) }
+
+// TakenOver is Group.TakenOver.
+func (r *Replicator) TakenOver(node string) bool { return r.group.TakenOver(node) }
+
+// Group returns the copies of the other nodes.
+func (r *Replicator) Group() Group { return r.group }

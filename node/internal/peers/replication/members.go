@@ -6,14 +6,10 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"slices"
-
-	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/network/dialerr"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
-	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
 )
 
 // Path is the route at which a member says whose jobs it runs. A node without replication responds with 404
@@ -59,37 +55,15 @@ func (r *Replicator) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	httpjson.Write(w, http.StatusOK, resp)
 }
 
-// vouch asks a member whose lease has lapsed whether it still runs its jobs. If it does, vouch notes that in its lease, which
-// restarts the takeover timer of all nodes, also of those that cannot reach the member. It returns false if the member is gone,
-// and true also if this node cannot find out.
-func (r *Replicator) vouch(ctx context.Context, node string) bool {
-	if r.node.Peers == nil {
-		return false
-	}
-	resp, err := r.ask(ctx, node, nil)
-	if resp == nil {
-		return err != nil
-	}
-	n, err := r.count(ctx, r.scripts.vouch, append([]string{node}, resp.Processes...)...)
-	return n == 1 || err != nil
-}
-
-// ask sends a request to Path at the address in a node's lease. It returns nil if the node does not respond.
-// An error means that this node could not ask.
-func (r *Replicator) ask(ctx context.Context, node string, body []byte) (*running, error) {
-	// The member list lacks a member that has lost Valkey, if Valkey provides that list.
-	address, err := link.Do(ctx, r.link, func(ctx context.Context, c valkey.Client) (string, error) {
-		return c.Do(ctx, c.B().Hget().Key(r.prefix+"lease:"+node).Field("address").Build()).ToString()
-	})
-	if valkey.IsValkeyNil(err) {
-		err = nil
-	}
-	if address == "" {
-		return nil, err
+// ask sends a request to Path at a member. It returns nil if the member does not respond. An error means that this
+// node could not ask.
+func (r *Replicator) ask(ctx context.Context, m cluster.Member, body []byte) (*running, error) {
+	if m.Address == "" {
+		return nil, nil //nolint:nilnil // see above
 	}
 	asking, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	body, err = r.node.Peers.PostTo(asking, cluster.Member{ID: node, Address: address}, Path, body)
+	body, err := r.node.Peers.PostTo(asking, m, Path, body)
 	if dialerr.NoSocket(err) {
 		return nil, err
 	}
@@ -98,39 +72,4 @@ func (r *Replicator) ask(ctx context.Context, node string, body []byte) (*runnin
 		resp = nil
 	}
 	return resp, nil
-}
-
-// Strangers returns the sorted nodes that renew a lease in this group, but are not in this node's member list.
-func (r *Replicator) Strangers() (nodes []string) {
-	v, members := r.lease.view.Load(), []string{r.cfg.NodeID}
-	if p := r.node.Peers; p != nil {
-		members = append(members, p.PeerIDs()...)
-	}
-	for node := range v.renewedAt {
-		if r.live(v, node) && !slices.Contains(members, node) {
-			nodes = append(nodes, node)
-		}
-	}
-	slices.Sort(nodes)
-	return nodes
-}
-
-// warnOfStrangers warns of the nodes in first that still run and are not members of this node's cluster. first is the view of the
-// node's first renewal: a node that starts later is not a member until it has joined, and makes this check itself. warnOfStrangers
-// returns false if it is too early to tell.
-func (r *Replicator) warnOfStrangers(first *leaseView) bool {
-	v := r.lease.view.Load()
-	if v.now-first.now < r.staleAfter() {
-		return false
-	}
-	if p := r.node.Peers; p != nil && p.Ready() != nil {
-		return false
-	}
-	strangers := slices.DeleteFunc(r.Strangers(), func(node string) bool { _, ok := first.renewedAt[node]; return !ok })
-	if len(strangers) > 0 {
-		r.cfg.Logger.Warn("nodes outside this cluster use the same Valkey and AQUIFER_REPLICATION_GROUP: a job whose idempotency key they have "+
-			"does not run here, and they can take over this node's jobs; give each cluster or separate node a group of its own",
-			"group", r.cfg.Group, "nodes", strangers)
-	}
-	return true
 }

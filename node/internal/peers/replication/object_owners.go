@@ -28,7 +28,7 @@ return reply
 `
 
 // ExchangeOwners implements owners.Copies. The records hold only hashes and times, so they are not encrypted.
-func (r *Replicator) ExchangeOwners(ctx context.Context, records owners.Records, wanted []owners.Key) (owners.Records, string, error) {
+func (r *Valkey) ExchangeOwners(ctx context.Context, records owners.Records, wanted []owners.Key) (owners.Records, string, error) {
 	args := []string{rand.Text(), strconv.Itoa(len(wanted))}
 	for _, k := range wanted {
 		args = append(args, hex.EncodeToString(k[:]))

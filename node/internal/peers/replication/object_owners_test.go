@@ -13,7 +13,9 @@ import (
 
 func TestOwnersOfObjectsOutlastADiskOrValkeysData(t *testing.T) {
 	w := newWorld(t)
-	r, err := replication.New(replication.Config{Target: link.Target{URL: w.URL()}, Group: "default", Logger: slog.New(slog.DiscardHandler)})
+	r, err := replication.NewValkey(
+		replication.Config{Logger: slog.New(slog.DiscardHandler)},
+		replication.ValkeyConfig{Target: link.Target{URL: w.URL()}, Group: "default"})
 	if err != nil {
 		t.Fatal(err)
 	}

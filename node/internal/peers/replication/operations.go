@@ -21,7 +21,7 @@ return call('PEXPIREAT', key, string.format('%.0f', tonumber(last)))`
 )
 
 // WriteOperation implements operations.Copies.
-func (r *Replicator) WriteOperation(ctx context.Context, value []byte, expires int64) error {
+func (r *Valkey) WriteOperation(ctx context.Context, value []byte, expires int64) error {
 	sealed, err := r.codec.ring.Seal(nil, operationField, value)
 	if err != nil {
 		return err
@@ -32,7 +32,7 @@ func (r *Replicator) WriteOperation(ctx context.Context, value []byte, expires i
 
 // ReadOperations implements operations.Copies. A write meanwhile can only repeat a value, because it adds at the start
 // and removes at the end.
-func (r *Replicator) ReadOperations(ctx context.Context) (values [][]byte, _ error) {
+func (r *Valkey) ReadOperations(ctx context.Context) (values [][]byte, _ error) {
 	for first := 0; ; first += operationsPage {
 		page, err := r.texts(ctx, r.scripts.readOperations, strconv.Itoa(first), strconv.Itoa(first+operationsPage-1))
 		if err != nil {

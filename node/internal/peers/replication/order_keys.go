@@ -3,7 +3,6 @@ package replication
 import (
 	"context"
 	"encoding/hex"
-	"slices"
 	"strconv"
 	"time"
 
@@ -40,11 +39,11 @@ func orderOf(j *job.Job) string {
 //
 // next is the job that this node is about to release, or zero. If another node has taken it over, later jobs may have run there. It is
 // then reported as first with the number 0, so it waits until this node drops it.
-func (r *Replicator) Ordered(ctx context.Context, key job.OrderHash, next job.ID) (ordering.Part, error) {
+func (r *Valkey) Ordered(ctx context.Context, key job.OrderHash, next job.ID) (ordering.Part, error) {
 	return r.ordered(ctx, r.scripts.ordered, key, next)
 }
 
-func (r *Replicator) ordered(ctx context.Context, s script, key job.OrderHash, next job.ID) (part ordering.Part, _ error) {
+func (r *Valkey) ordered(ctx context.Context, s script, key job.OrderHash, next job.ID) (part ordering.Part, _ error) {
 	fields, err := r.readOrdered(ctx, s, key, next)
 	if err != nil {
 		return part, &fault.Error{
@@ -60,7 +59,7 @@ func (r *Replicator) ordered(ctx context.Context, s script, key job.OrderHash, n
 	return part, nil
 }
 
-func (r *Replicator) readOrdered(ctx context.Context, s script, key job.OrderHash, next job.ID) ([]string, error) {
+func (r *Valkey) readOrdered(ctx context.Context, s script, key job.OrderHash, next job.ID) ([]string, error) {
 	if !r.state().reachable() {
 		return nil, errUnavailable
 	}
@@ -70,33 +69,3 @@ func (r *Replicator) readOrdered(ctx context.Context, s script, key job.OrderHas
 	}
 	return reply.AsStrSlice()
 }
-
-// ConfirmOutcomes copies the outcomes of jobs that have ended, and reports whether no older copy can run any of them again.
-func (r *Replicator) ConfirmOutcomes(ctx context.Context, ended []job.ID) bool {
-	err := r.copyChanged(ctx) // concurrent callers share its round trip
-	if err == nil && r.resync.due.Load() {
-		err = r.update(ctx, ended) // markChanged may have skipped them
-	}
-	if err == nil && r.state() != replicasBehind {
-		return true
-	}
-	return !slices.ContainsFunc(ended, func(id job.ID) bool { return !r.acceptedWithoutCopy(ctx, id) })
-}
-
-func (r *Replicator) acceptedWithoutCopy(ctx context.Context, id job.ID) bool {
-	s, err := r.cfg.Local.Get(ctx, id)
-	acceptedHere := err == nil && s.Job.Moves == 0
-	r.updater.mu.Lock()
-	defer r.updater.mu.Unlock()
-	_, missing := r.updater.missing[id]
-	return acceptedHere && missing
-}
-
-// Restoring reports whether Valkey may have jobs of this node that its store lacks, as of the last renewal.
-func (r *Replicator) Restoring() bool {
-	v := r.lease.view.Load()
-	return v.now == 0 || v.inbox > 0
-}
-
-// Lists reports whether a node had yet to be taken over at the last renewal.
-func (r *Replicator) Lists(node string) bool { return r.lease.view.Load().renewedAt[node] != 0 }

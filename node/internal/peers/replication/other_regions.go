@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"strconv"
 	"time"
@@ -24,9 +23,9 @@ if ARGV[4] == '' then return call('HDEL', prefix .. 'failover', me) end
 return call('HSET', prefix .. 'failover', me, ARGV[3] .. ARGV[4])
 `
 
-// holdersScript returns each node's ID, the time of its last renewal, its age, and its policy. The policy is void once another
+// membersScript returns each node's ID, the time of its last renewal, its age, and its policy. The policy is void once another
 // process has the lease, because that may have another policy.
-const holdersScript = `
+const membersScript = `
 local list, found = call('ZRANGE', nodes, 0, -1, 'WITHSCORES'), {}
 for i = 1, #list, 2 do
   local token, policy = call('HGET', lease(list[i]), 'token'), call('HGET', prefix .. 'failover', list[i]) or ''
@@ -38,23 +37,23 @@ return found
 
 // Region is the group of another region.
 type Region struct {
-	r     *Replicator
-	group group
+	r        *Valkey
+	keyspace keyspace
 }
 
 // Region returns the group of a region, which may be this one.
-func (r *Replicator) Region(name string) Region {
-	return Region{r, newGroup(r.cfg.Group[:len(r.cfg.Group)-len(r.cfg.Region)] + name)}
+func (r *Valkey) Region(name string) Region {
+	return Region{r, newKeyspace(r.settings.Group[:len(r.settings.Group)-len(r.settings.Region)] + name)}
 }
 
 // in returns a script that runs on the region's keys.
 func (g Region) in(s script) script {
-	s.group = &g.group
+	s.keyspace = &g.keyspace
 	return s
 }
 
-// Holder is a node that has copies or a lease.
-type Holder struct {
+// Member is a node that has copies or a lease.
+type Member struct {
 	ID string
 	// Policy is what the node has passed to SetPolicy.
 	Policy string
@@ -64,22 +63,22 @@ type Holder struct {
 }
 
 // SetPolicy stores a text that other regions can read after this node is gone.
-func (r *Replicator) SetPolicy(ctx context.Context, policy string) error {
+func (r *Valkey) SetPolicy(ctx context.Context, policy string) error {
 	_, err := r.run(ctx, r.scripts.policy, r.token, policy)
 	return err
 }
 
-// Holders returns the region's nodes, the longest lapse first.
-func (g Region) Holders(ctx context.Context) (list []Holder, _ error) {
+// Members returns the region's nodes, the longest lapse first.
+func (g Region) Members(ctx context.Context) (list []Member, _ error) {
 	if !g.r.state().reachable() {
 		return nil, errUnavailable
 	}
-	fields, err := g.r.texts(ctx, g.in(g.r.scripts.holders))
+	fields, err := g.r.texts(ctx, g.in(g.r.scripts.members))
 	for since := g.r.lease.view.Load().since; len(fields) >= 4; fields = fields[4:] {
 		renewedAt, _ := strconv.ParseInt(fields[1], 10, 64) // only the scripts write these values
 		age, _ := strconv.ParseInt(fields[2], 10, 64)
 		lapsed := time.Duration(min(age, renewedAt+age-since)) * time.Millisecond
-		list = append(list, Holder{
+		list = append(list, Member{
 			ID: fields[0], Policy: fields[3][min(tokenLength, len(fields[3])):],
 			Age: time.Duration(age) * time.Millisecond, Lapsed: lapsed, renewedAt: renewedAt,
 		})
@@ -89,8 +88,8 @@ func (g Region) Holders(ctx context.Context) (list []Holder, _ error) {
 
 // Orphan is Replicator.Orphan for the region.
 func (g Region) Orphan(ctx context.Context, id job.ID) (job.Snapshot, bool) {
-	s, err := g.r.readCopy(ctx, g.in(g.r.scripts.read), id.String(), strconv.FormatInt(g.r.staleAfter(), 10))
-	return s, err == nil
+	c, err := g.r.readCopy(ctx, g.in(g.r.scripts.read), id.String(), strconv.FormatInt(g.r.staleAfter(), 10))
+	return c.Snapshot(), err == nil
 }
 
 // Has reports whether the region has a copy of a job that Valkey will keep.
@@ -105,18 +104,26 @@ func (g Region) Ordered(ctx context.Context, key job.OrderHash) (ordering.Part, 
 }
 
 // Find returns the copy that has an idempotency key. Its Job is nil if there is none.
-func (g Region) Find(ctx context.Context, key job.KeyHash) (s job.Snapshot, _ error) {
+func (g Region) Find(ctx context.Context, key job.KeyHash) (job.Snapshot, error) {
+	c, err := g.find(ctx, key)
+	if errors.Is(err, store.ErrNotFound) {
+		err = nil
+	}
+	return c.Snapshot(), err
+}
+
+func (g Region) find(ctx context.Context, key job.KeyHash) (Copy, error) {
 	if !g.r.state().reachable() {
-		return s, errUnavailable
+		return Copy{}, errUnavailable
 	}
 	id, err := link.Do(ctx, g.r.link, func(ctx context.Context, c valkey.Client) (string, error) {
-		return c.Do(ctx, c.B().Get().Key(g.group.prefix+"key:"+hex.EncodeToString(key[:16])).Build()).ToString()
+		return c.Do(ctx, c.B().Get().Key(g.keyspace.prefix+"key:"+KeyName(key)).Build()).ToString()
 	})
-	if err == nil {
-		s, err = g.r.readCopy(ctx, g.in(g.r.scripts.read), id)
+	switch {
+	case valkey.IsValkeyNil(err):
+		return Copy{}, store.ErrNotFound
+	case err != nil:
+		return Copy{}, err
 	}
-	if valkey.IsValkeyNil(err) || errors.Is(err, store.ErrNotFound) {
-		return s, nil
-	}
-	return s, err
+	return g.r.readCopy(ctx, g.in(g.r.scripts.read), id)
 }

@@ -117,11 +117,11 @@ func checkReleasedVisitors(t *testing.T, fixtures string, written time.Time) {
 }
 
 // releasedReplicator returns a Replicator for a release's copies that has not started.
-func releasedReplicator(t *testing.T, fixtures string) *replication.Replicator {
+func releasedReplicator(t *testing.T, fixtures string) *replication.Valkey {
 	w := worldWithCopies(t, fixtures)
-	r, err := replication.New(replication.Config{
-		Target: link.Target{URL: w.URL()}, Group: "default", NodeID: "a", Keys: []string{releasedKey}, Logger: slog.New(slog.DiscardHandler),
-	})
+	r, err := replication.NewValkey(
+		replication.Config{NodeID: "a", Keys: []string{releasedKey}, Logger: slog.New(slog.DiscardHandler)},
+		replication.ValkeyConfig{Target: link.Target{URL: w.URL()}, Group: "default"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -15,8 +14,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
-	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
-	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeyscript"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -40,20 +37,9 @@ type Local interface {
 // Config configures a Replicator.
 type Config struct {
 	Local  Local
-	Target link.Target
-	// Group names the nodes that take over each other's jobs.
-	Group  string
 	NodeID string
-	// Region is the end of Group, or empty without regions.
-	Region string
-	// Cluster describes the node's cluster. A process does not supersede a running one with another description.
-	Cluster string
-	// Address is where the other members reach the node.
-	Address string
 	// Keys encrypt the copies. The first one encrypts, and all decrypt.
 	Keys []string
-	// WaitReplicas is how many of Valkey's replicas must have a copy.
-	WaitReplicas int
 	// Takeover is how long a lease must have lapsed before its node's jobs are taken over.
 	Takeover time.Duration
 	// Recovery decides what becomes of a job whose attempt was interrupted.
@@ -99,13 +85,17 @@ type Node struct {
 
 // Replicator keeps the copies of one node's jobs, and takes over the jobs of other nodes. It is safe for concurrent use.
 type Replicator struct {
-	group
-	cfg     Config
-	node    Node
-	link    *link.Link // carries all calls but the large copies
-	scripts scripts
-	codec   codec
-	token   string // identifies this process
+	cfg    Config
+	node   Node
+	place  Place
+	group  Group
+	traits Traits
+	// holderOfKey describes the job that a shared place has reported for an idempotency key.
+	holderOfKey func(context.Context, job.ID) (store.Holder, error)
+	// mayLeave is set if Place.Left can be true.
+	mayLeave bool
+	codec    codec
+	token    string // identifies this process
 
 	lease       lease
 	inserter    inserter
@@ -118,7 +108,6 @@ type Replicator struct {
 	adopted    atomic.Int64
 	dropped    atomic.Int64
 	failureLog ratelog.Limiter
-	usersLog   ratelog.Limiter
 
 	superseded     context.Context
 	markSuperseded context.CancelFunc
@@ -127,39 +116,17 @@ type Replicator struct {
 	running        sync.WaitGroup
 }
 
-// group names the keys of a replication group.
-type group struct {
-	prefix string   // of all keys
-	keys   []string // that each script declares
-}
-
-func newGroup(name string) group {
-	prefix := "aquifer:{" + name + "}:" // the braces are a hash tag, which keeps the keys in one slot of a Valkey Cluster
-	return group{prefix, valkeyscript.Keys(prefix + "nodes")}
-}
-
-// New returns a Replicator that has not contacted Valkey yet.
-func New(c Config) (*Replicator, error) {
-	r := &Replicator{cfg: c, scripts: newScripts(), group: newGroup(c.Group), token: rand.Text()[:tokenLength], stop: func() {}}
+// New returns a Replicator that has not contacted its place yet.
+func New(c Config, p Place, g Group) (*Replicator, error) {
+	r := &Replicator{cfg: c, place: p, group: g, traits: p.Traits(), token: rand.Text()[:tokenLength], stop: func() {}}
+	r.mayLeave = !r.traits.Shared
 	r.superseded, r.markSuperseded = context.WithCancel(context.Background())
 	r.inserter.init()
 	r.updater.init()
 	r.lease.view.Store(new(leaseView))
 	var err error
-	if r.codec, err = newCodec(c.Keys); err != nil {
-		return nil, err
-	}
-	if r.link, err = link.New(link.Config{Target: c.Target, Timeout: callTimeout, Logger: c.Logger}); err != nil {
-		return nil, err
-	}
-	quiet := link.Config{Target: c.Target, Timeout: callTimeout, Logger: slog.New(slog.DiscardHandler)}
-	if r.inserter.largeLink, err = link.New(quiet); err != nil {
-		return nil, err
-	}
-	if r.updater.largeLink, err = link.New(quiet); err != nil {
-		return nil, err
-	}
-	return r, nil
+	r.codec, err = newCodec(c.Keys)
+	return r, err
 }
 
 // Start takes the lease, starts copying, and drops the jobs that other nodes have taken over. Call it before the node recovers its
@@ -171,7 +138,7 @@ func (r *Replicator) Start(ctx context.Context, node Node) error {
 	r.resync.due.Store(true)
 	r.loadCheckpoints(ctx)
 	err := r.acquire(ctx)
-	if errors.Is(err, errOtherCluster) {
+	if errors.Is(err, ErrOtherCluster) {
 		return err
 	}
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -192,7 +159,7 @@ func (r *Replicator) Start(ctx context.Context, node Node) error {
 		err = r.dropTaken(ctx, false)
 	}
 	if err != nil {
-		r.cfg.Logger.Warn("starting without a lease in Valkey: jobs that another node has taken over may run twice", "error", err)
+		r.cfg.Logger.Warn("starting without a lease: jobs that another node has taken over may run twice", "error", err)
 	}
 	r.running.Go(func() { r.resyncLoop(background, compared) })
 	return nil
@@ -202,24 +169,13 @@ func (r *Replicator) Start(ctx context.Context, node Node) error {
 func (r *Replicator) Run(ctx context.Context) error {
 	var takingOver sync.WaitGroup // beside the adoption, so that the first jobs run while the others still move
 	defer takingOver.Wait()
-	takingOver.Go(func() {
-		var seen seenLeases
-		for range ctxtime.Rounds(ctx, r.interval()) {
-			if !r.node.Draining() && r.state().reachable() {
-				r.logFailure(ctx, errors.Join(r.findCleared(ctx, &seen), r.takeOverLapsed(ctx)))
-			}
-		}
-	})
-	var first *leaseView
-	var checked bool
+	takingOver.Go(func() { r.group.Run(ctx) })
 	for range ctxtime.Rounds(ctx, r.interval()) {
 		if r.node.Draining() || !r.state().reachable() {
 			continue
 		}
-		first = cmp.Or(first, r.lease.view.Load())
-		checked = checked || r.warnOfStrangers(first)
 		var err error
-		if r.lease.view.Load().taken > 0 {
+		if r.lease.view.Load().Taken > 0 {
 			err = r.dropTaken(ctx, true)
 		}
 		r.logFailure(ctx, errors.Join(err, r.adoptInbox(ctx)))
@@ -237,11 +193,8 @@ func (r *Replicator) logFailure(ctx context.Context, err error) {
 	}
 }
 
-// Close stops the Replicator and closes its connections.
+// Close stops the Replicator.
 func (r *Replicator) Close() {
 	r.stop()
 	r.running.Wait()
-	r.link.Close()
-	r.inserter.largeLink.Close()
-	r.updater.largeLink.Close()
 }

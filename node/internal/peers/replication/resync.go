@@ -85,10 +85,9 @@ func (r *Replicator) updateAll(ctx context.Context, ids iter.Seq2[job.ID, error]
 
 // deleteStrays deletes the held copies whose jobs have left the local store, such as those that expired during an outage.
 func (r *Replicator) deleteStrays(ctx context.Context) error {
-	for page, err := range r.scan(ctx, "ZSCAN", "held") {
+	for page, err := range r.place.Held(ctx) {
 		var strays []job.ID
-		for i := 0; i < len(page); i += 2 {
-			id, _ := job.ParseID(page[i])
+		for _, id := range page {
 			if _, err := r.cfg.Local.Get(ctx, id); errors.Is(err, store.ErrNotFound) {
 				strays = append(strays, id)
 			}

@@ -9,7 +9,7 @@ import (
 // of all keys and the caller's node ID.
 type script struct {
 	source, sha string
-	group       *group // nil for the node's own
+	keyspace    *keyspace // nil for the node's own
 }
 
 func newScript(body string) script {
@@ -298,7 +298,7 @@ type scripts struct {
 
 	readOperations, writeOperation script
 
-	policy, holders, export, importCopies, exported, left, unadopted script
+	policy, members, export, importCopies, exported, left, unadopted script
 }
 
 func newScripts() scripts {
@@ -311,7 +311,7 @@ func newScripts() scripts {
 		staleUsage: newScript(staleUsageScript), replaceUsage: newScript(replaceUsageScript),
 		readUsers: newScript(readUsersScript), writeUsers: newScript(writeUsersScript), ordered: newScript(orderedScript),
 		readOperations: newScript(readOperationsScript), writeOperation: newScript(writeOperationScript),
-		due: newScript(dueScript), pick: newScript(pickScript), policy: newScript(policyScript), holders: newScript(holdersScript),
+		due: newScript(dueScript), pick: newScript(pickScript), policy: newScript(policyScript), members: newScript(membersScript),
 		export: newScript(exportScript), importCopies: newScript(importScript), exported: newScript(exportedScript), left: newScript(leftScript),
 		cleared: newScript(clearedScript), original: newScript(originalScript), unadopted: newScript(unadoptedScript),
 	}

@@ -2,7 +2,6 @@ package replication
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -35,16 +34,16 @@ func (s state) reachable() bool { return s >= full }
 func (s state) takesCopies() bool { return s >= evicting }
 
 // state returns the state of a node that has renewed its lease, and what to do about it.
-func (p *renewal) state(confirmed bool) (state, error) {
+func (p Renewal) state() (state, error) {
 	switch {
-	case p.full:
+	case p.Full:
 		return full, nil
-	case !confirmed:
+	case p.unconfirmed:
 		return replicasBehind, nil
-	case p.policy == "":
-		return unverified, errors.New("valkey does not show its maxmemory-policy: allow this user the command INFO (+info)")
-	case !p.keepsCopies():
-		return evicting, fmt.Errorf("valkey may evict copies: its maxmemory-policy must be noeviction, got %s", p.policy)
+	case errors.Is(p.mayEvict, errPolicyHidden):
+		return unverified, p.mayEvict
+	case p.mayEvict != nil:
+		return evicting, p.mayEvict
 	default:
 		return healthy, nil
 	}
@@ -63,7 +62,7 @@ func (r *Replicator) setState(s state, cause error) {
 	switch old := state(r.lease.state.Swap(int32(s))); {
 	case old == s:
 	case s == healthy:
-		r.cfg.Logger.Info("replicating jobs to valkey", "group", r.cfg.Group, "encrypted", len(r.cfg.Keys) > 0)
+		r.cfg.Logger.Info("replicating jobs to "+r.traits.Name, "encrypted", len(r.cfg.Keys) > 0)
 	case cause == nil:
 		r.cfg.Logger.Warn("new jobs are not replicated", "state", s.String())
 	default:
@@ -79,7 +78,7 @@ func (r *Replicator) Status() apiwire.Replication {
 	}
 	return apiwire.Replication{
 		State: name, Encrypted: len(r.cfg.Keys) > 0, JobsWithoutCopy: r.withoutCopy(), UnreadableCopies: r.unreadableCopies(),
-		JobsToAdopt: r.lease.view.Load().inbox,
+		JobsToAdopt: r.lease.view.Load().Inbox,
 	}
 }
 
@@ -107,7 +106,7 @@ func (r *Replicator) unreadableCopies() (total int) {
 func (r *Replicator) registerMetrics() {
 	with := promauto.With(r.cfg.Registerer)
 	with.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "aquifer_replication_up", Help: "1 while new jobs get a copy in Valkey, and 0 otherwise.",
+		Name: "aquifer_replication_up", Help: "1 while new jobs get a copy, and 0 otherwise.",
 	}, func() float64 {
 		if r.state() == healthy && r.superseded.Err() == nil {
 			return 1
@@ -115,24 +114,15 @@ func (r *Replicator) registerMetrics() {
 		return 0
 	})
 	with.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "aquifer_replication_jobs_without_copy", Help: "Unfinished jobs and pending webhooks that have no copy in Valkey.",
+		Name: "aquifer_replication_jobs_without_copy", Help: "Unfinished jobs and pending webhooks that have no copy.",
 	}, func() float64 { return float64(r.withoutCopy()) })
 	with.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "aquifer_replication_unreadable_copies", Help: "Copies of jobs in Valkey that the node cannot restore, because it cannot decrypt or decode them.",
+		Name: "aquifer_replication_unreadable_copies", Help: "Copies of jobs that the node cannot restore, because it cannot decrypt or decode them.",
 	}, func() float64 { return float64(r.unreadableCopies()) })
-	with.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "aquifer_replication_valkey_memory_ratio",
-		Help: "Memory that Valkey uses, as a fraction of its maxmemory, or else of its machine's memory. 0 if Valkey does not show them.",
-	}, func() float64 {
-		if used, limit := r.Memory(); limit > 0 {
-			return float64(used) / float64(limit)
-		}
-		return 0
-	})
 	with.NewCounterFunc(prometheus.CounterOpts{
-		Name: "aquifer_replication_adopted_total", Help: "Unfinished jobs and pending webhooks that the node has restored from their copies in Valkey.",
+		Name: "aquifer_replication_adopted_total", Help: "Unfinished jobs and pending webhooks that the node has restored from their copies.",
 	}, func() float64 { return float64(r.adopted.Load()) })
 	with.NewCounterFunc(prometheus.CounterOpts{
-		Name: "aquifer_replication_dropped_total", Help: "Jobs that the node has dropped, because another node has taken them over or their copies in Valkey have ended.",
+		Name: "aquifer_replication_dropped_total", Help: "Jobs that the node has dropped, because another node has taken them over or their copies have ended.",
 	}, func() float64 { return float64(r.dropped.Load()) })
 }

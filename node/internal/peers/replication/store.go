@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/digests"
@@ -162,4 +163,22 @@ func (r *Replicator) Changed(ctx context.Context, ids []job.ID) {
 // isCopied reports whether a job gets a copy. A route's call without an idempotency key gets none, because a restart cancels it.
 func isCopied(j *job.Job) bool {
 	return !j.EndsWithClient() && len(j.Request.Body) <= maxBodyBytes
+}
+
+// passOn ends the copies of jobs that were handed off to a peer.
+func (r *Replicator) passOn(ctx context.Context, peer string, work []store.Handed) error {
+	if !r.state().reachable() {
+		return errUnavailable
+	}
+	for part := range slices.Chunk(work, batchJobs) {
+		var jobs []Version
+		for _, h := range part {
+			jobs = append(jobs, Version{h.Job.ID, h.Job.Moves})
+			r.updater.copied(h.Job.ID)
+		}
+		if err := r.place.Gave(ctx, peer, jobs); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -3,7 +3,6 @@ package replication
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -29,9 +28,7 @@ const (
 )
 
 var (
-	// errOtherCluster means that a running node has this node's ID and group, but other settings.
-	errOtherCluster = errors.New("stop that node if this one replaces it, or else give each cluster its own AQUIFER_REPLICATION_GROUP")
-	errCannotYield  = errors.New("another process has started with this node's ID, but this one keeps running, because some of its jobs have no copy")
+	errCannotYield = errors.New("another process has started with this node's ID, but this one keeps running, because some of its jobs have no copy")
 )
 
 // acquire takes the lease. It waits until a running holder has released the lease, or has stopped renewing it.
@@ -42,9 +39,9 @@ func (r *Replicator) acquire(ctx context.Context) error {
 		switch {
 		case errors.Is(err, context.DeadlineExceeded) && timeouts+1 < startTries:
 			timeouts++
-		case hasCode(err, "FOREIGN") && time.Since(began) > 4*r.interval(): // the holder has renewed its lease meanwhile
-			return fmt.Errorf("a running node with other settings has the ID %q in the group %q (%w); %w", r.cfg.NodeID, r.cfg.Group, err, errOtherCluster)
-		case !hasCode(err, "FOREIGN") && !hasCode(err, "WAITING"), time.Since(began) > successionWait:
+		case errors.Is(err, ErrOtherCluster) && time.Since(began) > 4*r.interval(): // the holder has renewed its lease meanwhile
+			return err
+		case !errors.Is(err, ErrOtherCluster) && !errors.Is(err, ErrInUse), time.Since(began) > successionWait:
 			return err
 		case !ctxtime.Sleep(ctx, r.interval()/10):
 			return ctx.Err()
@@ -57,7 +54,7 @@ func (r *Replicator) acquire(ctx context.Context) error {
 func (r *Replicator) supersede() {
 	if r.superseded.Err() == nil {
 		r.cfg.Logger.Error("another process has started with this node's ID and takes its jobs; this one starts nothing more and can be stopped",
-			"node_id", r.cfg.NodeID, "group", r.cfg.Group)
+			"node_id", r.cfg.NodeID)
 	}
 	r.markSuperseded()
 }
@@ -86,7 +83,7 @@ func (r *Replicator) Flush(deadline time.Time) {
 			err = r.bequeath(ctx)
 		}
 		if err != nil || r.withoutCopy() > 0 {
-			r.cfg.Logger.Warn("stopping with changes that Valkey lacks", "jobs_without_copy", r.withoutCopy(), "error", err)
+			r.cfg.Logger.Warn("stopping with changes that "+r.traits.Name+" lacks", "jobs_without_copy", r.withoutCopy(), "error", err)
 		}
 		r.logFailure(ctx, errors.Join(r.checkpoint(ctx), r.release(ctx)))
 	})
@@ -96,22 +93,22 @@ func (r *Replicator) Flush(deadline time.Time) {
 // process could not reach Valkey.
 func (r *Replicator) bequeath(ctx context.Context) (err error) {
 	for ids := range slices.Chunk(r.updater.missingJobs(), batchJobs) {
-		var writes []write
+		var writes []Write
 		for _, id := range ids {
-			w, unreadable := r.read(ctx, opPut, id)
+			w, unreadable := r.read(ctx, OpPut, id)
 			err = errors.Join(err, unreadable)
-			if w.op == opPut {
+			if w.Op == OpPut {
 				writes = append(writes, w)
 			}
 		}
 		for len(writes) > 0 {
 			batch := writes[:takeBatch(writes)]
 			writes = writes[len(batch):]
-			outcomes, _, failed := r.sendOn(ctx, r.link, &writer{name: "bequest"}, batch)
+			outcomes, _, failed := r.sendWithLease(ctx, &writer{name: bequest}, batch)
 			err = errors.Join(err, failed)
 			for i, outcome := range outcomes {
-				if outcome == outcomeOK {
-					r.updater.copied(batch[i].id)
+				if outcome == OutcomeOK {
+					r.updater.copied(batch[i].ID)
 				}
 			}
 		}
@@ -130,6 +127,5 @@ func (r *Replicator) release(ctx context.Context) error {
 	defer l.mu.Unlock()
 	l.ended.Store(true)
 	l.state.Store(int32(released))
-	_, err := r.run(ctx, r.scripts.release, r.token, r.checkpointsForSuccessor())
-	return err
+	return r.place.Release(ctx, r.describeLease())
 }

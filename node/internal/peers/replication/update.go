@@ -42,7 +42,7 @@ type updater struct {
 }
 
 func (u *updater) init() {
-	u.name, u.wake, u.sem = "update", make(chan struct{}, 1), make(chan struct{}, 1)
+	u.name, u.wake, u.sem = Updater, make(chan struct{}, 1), make(chan struct{}, 1)
 	u.changed, u.missing = make(map[job.ID]struct{}), make(map[job.ID]bool)
 }
 
@@ -62,19 +62,19 @@ func (r *Replicator) markChanged(id job.ID) {
 
 // withdraw schedules the removal of the copy of a job that was rejected.
 func (r *Replicator) withdraw(c *newCopy, h store.Handed) {
-	if c.op != "" { // else no copy was sent
-		r.updater.rejected.Store(c.id, r.withdrawal(opDelete, h))
+	if c.Op != "" { // else no copy was sent
+		r.updater.rejected.Store(c.ID, r.withdrawal(OpDelete, h))
 	}
 	r.markChanged(h.Job.ID)
 }
 
-// withdrawal returns the opDelete or opDiscard for a job that may have been rejected. If another node has reported a repeat as its
+// withdrawal returns the OpDelete or OpDiscard for a job that may have been rejected. If another node has reported a repeat as its
 // duplicate, the job must still run. Valkey then puts the copy into the inbox, with a state that no checkpoint covers.
-func (r *Replicator) withdrawal(op string, h store.Handed) write {
-	w := write{op: op, id: h.Job.ID}
+func (r *Replicator) withdrawal(op Op, h store.Handed) Write {
+	w := Write{Op: op, ID: h.Job.ID}
 	if !h.State.Phase().Ended() {
-		unstamped, _ := r.codec.encode(opSet, h, stamp{}) // the same state has been encoded before
-		w.state = unstamped.state
+		unstamped, _ := r.codec.encode(OpSet, h, stamp{}) // the same state has been encoded before
+		w.State = unstamped.State
 	}
 	return w
 }
@@ -162,7 +162,7 @@ func (r *Replicator) copyChanged(ctx context.Context) error {
 		u.changed = make(map[job.ID]struct{})
 		u.mu.Unlock()
 		ids := slices.Collect(maps.Keys(changed))
-		err := r.writeCopies(ctx, opSet, ids)
+		err := r.writeCopies(ctx, OpSet, ids)
 		if err != nil {
 			for _, id := range ids {
 				r.markChanged(id)
@@ -193,7 +193,7 @@ func (r *Replicator) update(ctx context.Context, ids []job.ID) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	return r.exclusively(ctx, func() error { return r.writeCopies(ctx, opSet, ids) })
+	return r.exclusively(ctx, func() error { return r.writeCopies(ctx, OpSet, ids) })
 }
 
 // exclusively calls f while it holds the updater's semaphore.
@@ -207,21 +207,21 @@ func (r *Replicator) exclusively(ctx context.Context, f func() error) error {
 	}
 }
 
-// writeCopies applies opSet, opPut or opRefresh to jobs, in batches. The caller must hold the semaphore.
-func (r *Replicator) writeCopies(ctx context.Context, op string, ids []job.ID) error {
+// writeCopies applies OpSet, OpPut or opRefresh to jobs, in batches. The caller must hold the semaphore.
+func (r *Replicator) writeCopies(ctx context.Context, op Op, ids []job.ID) error {
 	for len(ids) > 0 {
-		var batch []write
+		var batch []Write
 		for bytes := 0; len(ids) > 0 && len(batch) < batchJobs && bytes < batchBytes; ids = ids[1:] {
 			switch w, err := r.read(ctx, op, ids[0]); {
 			case err != nil:
 				return err
-			case w.op != "":
-				batch, bytes = append(batch, w), bytes+w.size()
+			case w.Op != "":
+				batch, bytes = append(batch, w), bytes+w.Size()
 			}
 		}
 		incomplete, err := r.sendUpdates(ctx, batch)
 		if err == nil {
-			err = r.writeCopies(ctx, opPut, incomplete)
+			err = r.writeCopies(ctx, OpPut, incomplete)
 		}
 		if err != nil {
 			return err
@@ -231,10 +231,10 @@ func (r *Replicator) writeCopies(ctx context.Context, op string, ids []job.ID) e
 }
 
 // read returns the write that updates a job's copy, or the zero write if there is nothing to send.
-func (r *Replicator) read(ctx context.Context, op string, id job.ID) (write, error) {
+func (r *Replicator) read(ctx context.Context, op Op, id job.ID) (Write, error) {
 	if r.inserter.inProgress(id) {
 		r.markChanged(id)
-		return write{}, nil
+		return Write{}, nil
 	}
 	s, err := r.cfg.Local.Get(ctx, id)
 	h := store.Handed{Job: s.Job, State: s.State, Webhook: s.Webhook}
@@ -242,27 +242,27 @@ func (r *Replicator) read(ctx context.Context, op string, id job.ID) (write, err
 		op = refreshOp(s)
 	}
 	if err == nil && h.Finished() && (s.Job.Request.BatchLine != nil || s.Job.IsRecord()) {
-		op = opPut // its end has removed the credentials from the job
+		op = OpPut // its end has removed the credentials from the job
 	}
-	if err == nil && op == opPut && hasPayload(h) {
+	if err == nil && op == OpPut && hasPayload(h) {
 		h.Payload, err = r.cfg.Local.Payload(ctx, id)
 	}
 	switch withdrawal, rejected := r.updater.rejected.Load(id); {
 	case errors.Is(err, store.ErrNotFound) && rejected:
-		return withdrawal.(write), nil
+		return withdrawal.(Write), nil
 	case errors.Is(err, store.ErrNotFound), err == nil && s.Job.Voided(s.State):
-		return write{op: opDelete, id: id}, nil
+		return Write{Op: OpDelete, ID: id}, nil
 	case errors.Is(err, store.ErrCorrupt), err == nil && !isCopied(s.Job):
 		r.updater.copied(id)
-		return write{}, nil
+		return Write{}, nil
 	case err != nil:
-		return write{}, err
+		return Write{}, err
 	}
 	return r.codec.encode(op, h, r.stamp())
 }
 
 // sendUpdates sends writes, and returns the jobs of which Valkey needs the whole copy.
-func (r *Replicator) sendUpdates(ctx context.Context, writes []write) (incomplete []job.ID, err error) {
+func (r *Replicator) sendUpdates(ctx context.Context, writes []Write) (incomplete []job.ID, err error) {
 	for len(writes) > 0 && err == nil {
 		n := takeBatch(writes)
 		var more []job.ID
@@ -277,36 +277,36 @@ func (r *Replicator) sendUpdates(ctx context.Context, writes []write) (incomplet
 
 // sendOutcomeAlone handles a write that is too large for Valkey. If the job has no work left, the response body is omitted, so
 // that an older copy does not run the job again.
-func (r *Replicator) sendOutcomeAlone(ctx context.Context, w write) error {
-	r.markMissing(w.id, w.keep <= 0)
-	if w.keep <= 0 || len(w.payload) == 0 {
+func (r *Replicator) sendOutcomeAlone(ctx context.Context, w Write) error {
+	r.markMissing(w.ID, w.Keep <= 0)
+	if w.Keep <= 0 || len(w.Payload) == 0 {
 		return nil
 	}
-	w.op, w.job, w.payload = opSet, nil, nil
-	if _, err := r.sendBatch(ctx, []write{w}); !errors.Is(err, errRefused) {
+	w.Op, w.Job, w.Payload = OpSet, nil, nil
+	if _, err := r.sendBatch(ctx, []Write{w}); !errors.Is(err, errRefused) {
 		return err
 	}
 	return nil
 }
 
 // sendBatch is sendUpdates for one batch.
-func (r *Replicator) sendBatch(ctx context.Context, batch []write) (incomplete []job.ID, err error) {
+func (r *Replicator) sendBatch(ctx context.Context, batch []Write) (incomplete []job.ID, err error) {
 	outcomes, confirmed, err := r.send(ctx, &r.updater.writer, batch)
 	for i, outcome := range outcomes[:min(len(outcomes), len(batch))] {
-		r.updater.rejected.Delete(batch[i].id)
+		r.updater.rejected.Delete(batch[i].ID)
 		switch w := batch[i]; {
-		case outcome == outcomeMissing:
-			incomplete = append(incomplete, w.id)
-		case outcome == outcomeFull:
+		case outcome == OutcomeMissing:
+			incomplete = append(incomplete, w.ID)
+		case outcome == OutcomeFull:
 			r.setState(full, nil)
-			r.markMissing(w.id, w.keep <= 0)
-		case outcome == outcomeForeign:
+			r.markMissing(w.ID, w.Keep <= 0)
+		case outcome == OutcomeForeign:
 			r.lease.overruled.Store(true)
-			r.updater.copied(w.id)
-		case confirmed || w.op == opDelete:
-			r.updater.copied(w.id)
-		case w.op == opPut:
-			r.markMissing(w.id, w.keep <= 0)
+			r.updater.copied(w.ID)
+		case confirmed || w.Op == OpDelete:
+			r.updater.copied(w.ID)
+		case w.Op == OpPut:
+			r.markMissing(w.ID, w.Keep <= 0)
 		}
 	}
 	return incomplete, err

@@ -39,7 +39,7 @@ const usageField = "usage"
 func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
 
 // UsageVersions implements usage.Copies.
-func (r *Replicator) UsageVersions(ctx context.Context, first, last usage.Day) (map[usage.Day]map[uint64]uint64, error) {
+func (r *Valkey) UsageVersions(ctx context.Context, first, last usage.Day) (map[usage.Day]map[uint64]uint64, error) {
 	lines, err := r.texts(ctx, r.scripts.usageVersions, strconv.Itoa(int(first)), strconv.Itoa(int(last)))
 	versions := make(map[usage.Day]map[uint64]uint64)
 	for _, line := range lines {
@@ -57,7 +57,7 @@ func (r *Replicator) UsageVersions(ctx context.Context, first, last usage.Day) (
 }
 
 // ReadUsage implements usage.Copies.
-func (r *Replicator) ReadUsage(ctx context.Context, day usage.Day, writer uint64) (rows [][]byte, _ error) {
+func (r *Valkey) ReadUsage(ctx context.Context, day usage.Day, writer uint64) (rows [][]byte, _ error) {
 	values, err := r.texts(ctx, r.scripts.readUsage, strconv.Itoa(int(day)), decimal(writer))
 	for _, value := range values {
 		row, err := r.codec.ring.Open([]byte(decimal(writer)), usageField, []byte(value))
@@ -70,7 +70,7 @@ func (r *Replicator) ReadUsage(ctx context.Context, day usage.Day, writer uint64
 }
 
 // WriteUsage implements usage.Copies.
-func (r *Replicator) WriteUsage(ctx context.Context, w usage.Write) error {
+func (r *Valkey) WriteUsage(ctx context.Context, w usage.Write) error {
 	writer := decimal(w.Writer)
 	args := []string{strconv.Itoa(int(w.Day)), writer, decimal(w.After), decimal(w.Version), strconv.Itoa(int(w.TTL.Seconds()))}
 	for id, row := range w.Rows {

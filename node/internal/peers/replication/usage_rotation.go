@@ -28,7 +28,7 @@ return 1
 `
 
 // ReencryptUsage implements usage.Copies. It does nothing unless the keys are being rotated.
-func (r *Replicator) ReencryptUsage(ctx context.Context, first, last usage.Day) error {
+func (r *Valkey) ReencryptUsage(ctx context.Context, first, last usage.Day) error {
 	if len(r.codec.ring) < 2 {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (r *Replicator) ReencryptUsage(ctx context.Context, first, last usage.Day) 
 	return err
 }
 
-func (r *Replicator) reencryptRows(ctx context.Context, day, writer string) error {
+func (r *Valkey) reencryptRows(ctx context.Context, day, writer string) error {
 	ring := r.codec.ring
 	stale, err := r.texts(ctx, r.scripts.staleUsage, day, writer, ring.Prefix())
 	for pair := range slices.Chunk(stale, 2) {

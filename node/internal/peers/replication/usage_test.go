@@ -14,7 +14,9 @@ import (
 
 func TestUsageOutlastsADiskOrValkeysData(t *testing.T) {
 	w, now, logger := newWorld(t), time.Now(), slog.New(slog.DiscardHandler)
-	r, err := replication.New(replication.Config{Target: link.Target{URL: w.URL()}, Group: "default", Keys: []string{"secret"}, Logger: logger})
+	r, err := replication.NewValkey(
+		replication.Config{Keys: []string{"secret"}, Logger: logger},
+		replication.ValkeyConfig{Target: link.Target{URL: w.URL()}, Group: "default"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +55,9 @@ func TestUsageOutlastsADiskOrValkeysData(t *testing.T) {
 func TestUsageOutlastsAKeyRotation(t *testing.T) {
 	w, now, logger := newWorld(t), time.Now(), slog.New(slog.DiscardHandler)
 	for step, keys := range [][]string{{"old"}, {"old", "new"}, {"new", "old"}, {"new"}} {
-		r, err := replication.New(replication.Config{Target: link.Target{URL: w.URL()}, Group: "default", Keys: keys, Logger: logger})
+		r, err := replication.NewValkey(
+			replication.Config{Keys: keys, Logger: logger},
+			replication.ValkeyConfig{Target: link.Target{URL: w.URL()}, Group: "default"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -69,7 +73,9 @@ func TestUsageOutlastsAKeyRotation(t *testing.T) {
 
 func TestDeletedUserLosesTheNameInValkey(t *testing.T) {
 	w, now, logger := newWorld(t), time.Now(), slog.New(slog.DiscardHandler)
-	r, err := replication.New(replication.Config{Target: link.Target{URL: w.URL()}, Group: "default", Keys: []string{"secret"}, Logger: logger})
+	r, err := replication.NewValkey(
+		replication.Config{Keys: []string{"secret"}, Logger: logger},
+		replication.ValkeyConfig{Target: link.Target{URL: w.URL()}, Group: "default"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ const (
 )
 
 // ReadUsers implements revocation.Copy. A copy that cannot be decrypted is an error, so that the node does not overwrite it.
-func (r *Replicator) ReadUsers(ctx context.Context) ([]byte, error) {
+func (r *Valkey) ReadUsers(ctx context.Context) ([]byte, error) {
 	values, err := r.texts(ctx, r.scripts.readUsers)
 	if err != nil || values[0] == "" {
 		return nil, err
@@ -32,7 +32,7 @@ func (r *Replicator) ReadUsers(ctx context.Context) ([]byte, error) {
 }
 
 // WriteUsers implements revocation.Copy.
-func (r *Replicator) WriteUsers(ctx context.Context, users []byte, ttl time.Duration) error {
+func (r *Valkey) WriteUsers(ctx context.Context, users []byte, ttl time.Duration) error {
 	sealed, err := r.codec.ring.Seal(nil, usersField, users)
 	if err != nil {
 		return err

@@ -15,13 +15,13 @@ import (
 
 // oneWrite ends KeepCopy after its first write.
 type oneWrite struct {
-	*replication.Replicator
+	*replication.Valkey
 	stop func()
 }
 
 func (c oneWrite) WriteUsers(ctx context.Context, users []byte, ttl time.Duration) error {
 	defer c.stop()
-	return c.Replicator.WriteUsers(ctx, users, ttl)
+	return c.Valkey.WriteUsers(ctx, users, ttl)
 }
 
 func usersOfAnEmptyDisk(ctx context.Context) *revocation.List {
@@ -36,9 +36,9 @@ func TestNodeOnAnEmptyDiskRevokesOnlyItsOwnEarlierUsers(t *testing.T) {
 		node, user string
 		revokesBob bool
 	}{{"a", "bob", false}, {"b", "ada", false}, {"a", "ada", true}, {"a", "ada", true}, {"a", "bob", false}} {
-		r, err := replication.New(replication.Config{
-			Target: link.Target{URL: w.URL()}, Group: "default", NodeID: start.node, Logger: slog.New(slog.DiscardHandler),
-		})
+		r, err := replication.NewValkey(
+			replication.Config{NodeID: start.node, Logger: slog.New(slog.DiscardHandler)},
+			replication.ValkeyConfig{Target: link.Target{URL: w.URL()}, Group: "default"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,11 +55,10 @@ func TestNodeOnAnEmptyDiskRevokesOnlyItsOwnEarlierUsers(t *testing.T) {
 
 func TestUndecryptableUsersAreAnError(t *testing.T) {
 	w, log := newWorld(t), new(logBuffer)
-	withKey := func(letter string) *replication.Replicator {
-		r, err := replication.New(replication.Config{
-			Target: link.Target{URL: w.URL()}, Group: "default", NodeID: "a", Keys: []string{strings.Repeat(letter, 32)},
-			Logger: slog.New(slog.NewTextHandler(log, nil)),
-		})
+	withKey := func(letter string) *replication.Valkey {
+		r, err := replication.NewValkey(
+			replication.Config{NodeID: "a", Keys: []string{strings.Repeat(letter, 32)}, Logger: slog.New(slog.NewTextHandler(log, nil))},
+			replication.ValkeyConfig{Target: link.Target{URL: w.URL()}, Group: "default"})
 		if err != nil {
 			t.Fatal(err)
 		}

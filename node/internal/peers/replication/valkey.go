@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"log/slog"
 	"strconv"
 	"strings"
 	"time"
@@ -12,7 +13,9 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/internal/valkey/link"
+	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeyscript"
 )
 
 const (
@@ -30,11 +33,81 @@ const (
 )
 
 // errUnavailable means that a call was not made, because the node has no lease.
-var errUnavailable = errors.New("valkey is unavailable")
+var errUnavailable = errors.New("the node has no lease for its copies")
+
+// ValkeyConfig configures replication to Valkey.
+type ValkeyConfig struct {
+	Target link.Target
+	// Group names the nodes that take over each other's jobs.
+	Group string
+	// Region is the end of Group, or empty without regions.
+	Region string
+	// Cluster describes the node's cluster. A process does not supersede a running one with another description.
+	Cluster string
+	// Address is where the other members reach the node.
+	Address string
+	// WaitReplicas is how many of Valkey's replicas must have a copy.
+	WaitReplicas int
+}
+
+// Valkey is a Replicator whose copies are in Valkey. It adds what needs one place for all nodes: the takeover of
+// regions, the index of order keys, and the copies of other data than jobs.
+type Valkey struct {
+	*Replicator
+	keyspace
+	settings ValkeyConfig
+	link     *link.Link // carries all calls but the large copies
+	// largeLinks carries those, by Writer. If writers shared one, a refused copy would also fail the other's.
+	largeLinks [2]*link.Link
+	scripts    scripts
+	memory     memoryWatch
+	usersLog   ratelog.Limiter
+}
+
+// keyspace names the keys of a replication group.
+type keyspace struct {
+	prefix string   // of all keys
+	keys   []string // that each script declares
+}
+
+func newKeyspace(group string) keyspace {
+	prefix := "aquifer:{" + group + "}:" // the braces are a hash tag, which keeps the keys in one slot of a Valkey Cluster
+	return keyspace{prefix, valkeyscript.Keys(prefix + "nodes")}
+}
+
+// NewValkey returns a Valkey that has not contacted the server yet.
+func NewValkey(c Config, settings ValkeyConfig) (_ *Valkey, err error) {
+	r := &Valkey{keyspace: newKeyspace(settings.Group), settings: settings, scripts: newScripts()}
+	r.memory.last.Store(new(serverMemory))
+	if r.Replicator, err = New(c, valkeyPlace{r}, valkeyGroup{r}); err != nil {
+		return nil, err
+	}
+	r.holderOfKey, r.mayLeave = r.readOriginal, settings.Region != ""
+	if r.link, err = link.New(link.Config{Target: settings.Target, Timeout: callTimeout, Logger: c.Logger}); err != nil {
+		return nil, err
+	}
+	quiet := link.Config{Target: settings.Target, Timeout: callTimeout, Logger: slog.New(slog.DiscardHandler)}
+	for i := range r.largeLinks {
+		if r.largeLinks[i], err = link.New(quiet); err != nil {
+			return nil, err
+		}
+	}
+	r.registerMemoryMetric()
+	return r, nil
+}
+
+// Close stops the Replicator and closes its connections.
+func (r *Valkey) Close() {
+	r.Replicator.Close()
+	r.link.Close()
+	for _, l := range r.largeLinks {
+		l.Close()
+	}
+}
 
 // eval runs a script, and sends its source if the server lacks it.
-func (r *Replicator) eval(ctx context.Context, c valkey.CoreClient, s script, args []string) (valkey.ValkeyMessage, error) {
-	g := cmp.Or(s.group, &r.group)
+func (r *Valkey) eval(ctx context.Context, c valkey.CoreClient, s script, args []string) (valkey.ValkeyMessage, error) {
+	g := cmp.Or(s.keyspace, &r.keyspace)
 	n := int64(len(g.keys))
 	reply, err := c.Do(ctx, c.B().Evalsha().Sha1(s.sha).Numkeys(n).Key(g.keys...).Arg(g.prefix, r.cfg.NodeID).Arg(args...).Build()).ToMessage()
 	if hasCode(err, "NOSCRIPT") {
@@ -63,13 +136,13 @@ func call[T any](ctx context.Context, l *link.Link, f func(context.Context, valk
 }
 
 // run runs a script.
-func (r *Replicator) run(ctx context.Context, s script, args ...string) (valkey.ValkeyMessage, error) {
+func (r *Valkey) run(ctx context.Context, s script, args ...string) (valkey.ValkeyMessage, error) {
 	got, err := r.runAndWait(ctx, r.link, 0, s, args...)
 	return got.reply, err
 }
 
 // count runs a script that returns a number.
-func (r *Replicator) count(ctx context.Context, s script, args ...string) (int, error) {
+func (r *Valkey) count(ctx context.Context, s script, args ...string) (int, error) {
 	reply, err := r.run(ctx, s, args...)
 	if err != nil {
 		return 0, err
@@ -79,7 +152,7 @@ func (r *Replicator) count(ctx context.Context, s script, args ...string) (int, 
 }
 
 // texts runs a script that returns a list of strings.
-func (r *Replicator) texts(ctx context.Context, s script, args ...string) ([]string, error) {
+func (r *Valkey) texts(ctx context.Context, s script, args ...string) ([]string, error) {
 	reply, err := r.run(ctx, s, args...)
 	if err != nil {
 		return nil, err
@@ -94,7 +167,7 @@ type waited struct {
 }
 
 // runAndWait runs a script and waits for a number of Valkey's replicas. WAIT blocks its connection, so the two get one of their own.
-func (r *Replicator) runAndWait(ctx context.Context, l *link.Link, replicas int, s script, args ...string) (waited, error) {
+func (r *Valkey) runAndWait(ctx context.Context, l *link.Link, replicas int, s script, args ...string) (waited, error) {
 	return call(ctx, l, func(ctx context.Context, shared valkey.Client) (w waited, err error) {
 		if replicas == 0 {
 			w.reply, err = r.eval(ctx, shared, s, args)
@@ -113,7 +186,7 @@ func (r *Replicator) runAndWait(ctx context.Context, l *link.Link, replicas int,
 }
 
 // scan iterates over the pages of one of the node's own collections. Each page alternates job IDs and their values.
-func (r *Replicator) scan(ctx context.Context, command, collection string) iter.Seq2[[]string, error] {
+func (r *Valkey) scan(ctx context.Context, command, collection string) iter.Seq2[[]string, error] {
 	key := r.prefix + collection + ":" + r.cfg.NodeID
 	return func(yield func([]string, error) bool) {
 		for cursor := uint64(0); ; {

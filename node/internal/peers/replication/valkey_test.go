@@ -16,19 +16,20 @@ import (
 
 // Under load, a write is nearly always in flight when a renewal finds that Valkey's replicas are back.
 func TestWriteInFlightDoesNotUndoTheReturnOfTheReplicas(t *testing.T) {
-	var node atomic.Pointer[Replicator]
+	var node atomic.Pointer[Valkey]
 	stub := valkeytest.NewStub(t, func([]string) string {
 		node.Load().setState(healthy, nil)
 		return "*1\r\n+ok\r\n"
 	})
-	r, err := New(Config{Target: link.Target{URL: stub.URL()}, WaitReplicas: 1, Logger: slog.New(slog.DiscardHandler)})
+	r, err := NewValkey(Config{Logger: slog.New(slog.DiscardHandler)},
+		ValkeyConfig{Target: link.Target{URL: stub.URL()}, WaitReplicas: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.Close()
 	node.Store(r)
 	r.setState(replicasBehind, nil)
-	_, confirmed, err := r.send(t.Context(), &r.inserter.writer, []write{{op: opCheck}})
+	_, confirmed, err := r.send(t.Context(), &r.inserter.writer, []Write{{Op: OpCheck}})
 	if err != nil || confirmed || r.state() != healthy {
 		t.Errorf("confirmed %t, error %v, state %s; want an unconfirmed write and the state ok", confirmed, err, r.state())
 	}
@@ -37,7 +38,8 @@ func TestWriteInFlightDoesNotUndoTheReturnOfTheReplicas(t *testing.T) {
 // The other nodes may have copied their keys again before this node's next renewal shows them.
 func TestFirstNodeOnAnEmptyValkeyStillClaimsKeys(t *testing.T) {
 	server := valkeytest.Start(t)
-	r, err := New(Config{Target: link.Target{URL: server.URL()}, NodeID: "a", Takeover: time.Minute, Logger: slog.New(slog.DiscardHandler)})
+	r, err := NewValkey(Config{NodeID: "a", Takeover: time.Minute, Logger: slog.New(slog.DiscardHandler)},
+		ValkeyConfig{Target: link.Target{URL: server.URL()}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,9 +61,8 @@ func (emptyStore) Get(context.Context, job.ID) (job.Snapshot, error) {
 // A returning node may drop a job that another region has taken between its cancellation and the confirmation.
 func TestCancellationOfADroppedJobIsNotConfirmed(t *testing.T) {
 	server, dropped := valkeytest.Start(t), new(job.Job)
-	r, err := New(Config{
-		Local: emptyStore{}, Target: link.Target{URL: server.URL()}, NodeID: "a", Region: "ams", Takeover: time.Minute, Logger: slog.New(slog.DiscardHandler),
-	})
+	r, err := NewValkey(Config{Local: emptyStore{}, NodeID: "a", Takeover: time.Minute, Logger: slog.New(slog.DiscardHandler)},
+		ValkeyConfig{Target: link.Target{URL: server.URL()}, Region: "ams"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,10 +90,8 @@ func (s oneJobStore) Get(context.Context, job.ID) (job.Snapshot, error) { return
 func TestCancellationOfATakenJobIsNotConfirmedOnAnOldView(t *testing.T) {
 	server := valkeytest.Start(t)
 	cancelled := job.Snapshot{Job: new(job.Job), State: job.State{Status: job.Failed, ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}
-	r, err := New(Config{
-		Local: oneJobStore{job: cancelled}, Target: link.Target{URL: server.URL()}, NodeID: "a", Region: "ams", Takeover: time.Minute,
-		Logger: slog.New(slog.DiscardHandler),
-	})
+	r, err := NewValkey(Config{Local: oneJobStore{job: cancelled}, NodeID: "a", Takeover: time.Minute, Logger: slog.New(slog.DiscardHandler)},
+		ValkeyConfig{Target: link.Target{URL: server.URL()}, Region: "ams"})
 	if err != nil {
 		t.Fatal(err)
 	}

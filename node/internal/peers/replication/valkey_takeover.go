@@ -3,7 +3,6 @@ package replication
 import (
 	"context"
 	"errors"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -12,12 +11,11 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // takeOverLapsed takes over the jobs of every node whose lease has lapsed, and that responds to no peer. All nodes do so, and
 // Valkey moves each copy once.
-func (r *Replicator) takeOverLapsed(ctx context.Context) (err error) {
+func (r *Valkey) takeOverLapsed(ctx context.Context) (err error) {
 	v := r.lease.view.Load()
 	for node := range r.unreadable.Range {
 		if name, _ := node.(string); name != r.cfg.NodeID && (v.renewedAt[name] == 0 || r.live(v, name)) {
@@ -38,7 +36,7 @@ func (r *Replicator) takeOverLapsed(ctx context.Context) (err error) {
 	asking.Wait()
 	for node, renewedAt := range v.renewedAt {
 		_, spared := mayRun.Load(node)
-		if node == r.cfg.NodeID || spared || v.now-max(renewedAt, v.since) < r.cfg.Takeover.Milliseconds() {
+		if node == r.cfg.NodeID || spared || v.Now-max(renewedAt, v.since) < r.cfg.Takeover.Milliseconds() {
 			continue
 		}
 		if _, failed := r.takeOver(ctx, node, renewedAt, r.cfg.Takeover); !fault.Is(failed, fault.Conflict) {
@@ -50,13 +48,13 @@ func (r *Replicator) takeOverLapsed(ctx context.Context) (err error) {
 
 // takeOver moves a node's copies to the inboxes of their tenants' owners, unless the node has renewed its lease after renewedAt, or
 // has responded to a peer within silence. It returns the number of moved jobs that have work left.
-func (r *Replicator) takeOver(ctx context.Context, node string, renewedAt int64, silence time.Duration) (moved int, err error) {
+func (r *Valkey) takeOver(ctx context.Context, node string, renewedAt int64, silence time.Duration) (moved int, err error) {
 	left, err := r.count(ctx, r.scripts.revoke, node, strconv.FormatInt(renewedAt, 10), strconv.FormatInt(silence.Milliseconds(), 10))
 	switch {
 	case err != nil:
 		return 0, err
 	case left < 0:
-		return 0, isRunning(node)
+		return 0, IsRunning(node)
 	case !r.hasReadable(node, left):
 		return 0, nil
 	}
@@ -64,7 +62,7 @@ func (r *Replicator) takeOver(ctx context.Context, node string, renewedAt int64,
 	if outdated {
 		r.cfg.Logger.Warn("valkey has returned to an older state; deleting the unfinished copies of a node that had no work left", "holder", node)
 	}
-	err = r.eachPage(ctx, node, func(page []jobCopy) error {
+	err = r.eachPage(ctx, node, func(page []Copy) error {
 		args := []string{node}
 		for _, c := range page {
 			owner, err := r.newOwner(ctx, c.Job, node)
@@ -78,7 +76,7 @@ func (r *Replicator) takeOver(ctx context.Context, node string, renewedAt int64,
 		}
 		n, err := r.count(ctx, r.scripts.move, args...)
 		if n < 0 {
-			return isRunning(node)
+			return IsRunning(node)
 		}
 		moved += n
 		return err
@@ -90,7 +88,7 @@ func (r *Replicator) takeOver(ctx context.Context, node string, renewedAt int64,
 }
 
 // newOwner returns the best-ranked member for a job's tenant that has a live lease. A member without replication has none.
-func (r *Replicator) newOwner(ctx context.Context, j *job.Job, skip ...string) (string, error) {
+func (r *Valkey) newOwner(ctx context.Context, j *job.Job, skip ...string) (string, error) {
 	v := r.lease.view.Load()
 	for r.node.Owner != nil {
 		id, err := r.node.Owner(ctx, j, skip)
@@ -105,13 +103,14 @@ func (r *Replicator) newOwner(ctx context.Context, j *job.Job, skip ...string) (
 	return r.cfg.NodeID, nil
 }
 
-func isRunning(node string) error {
+// IsRunning returns the fault of a takeover of a running node.
+func IsRunning(node string) error {
 	return fault.New(fault.Conflict, "node %q is running; stop it before you take over its jobs", node)
 }
 
-// TakeOver takes over a node's jobs without waiting for Config.Takeover, and returns the number of those with work left. It waits
-// for a few renewals, to see that the node is gone. Its errors are faults.
-func (r *Replicator) TakeOver(ctx context.Context, node string) (moved int, err error) {
+// TakeOver waits for a few renewals, to see that the node is gone. It always takes all jobs.
+func (g valkeyGroup) TakeOver(ctx context.Context, node string, _ bool) (moved int, err error) {
+	r := g.r
 	if err := r.renew(ctx); err != nil {
 		return 0, fault.Wrap(fault.Unavailable, err, "valkey is unavailable")
 	}
@@ -121,11 +120,11 @@ func (r *Replicator) TakeOver(ctx context.Context, node string) (moved int, err 
 		return 0, fault.New(fault.NotFound, "valkey has no copies of node %q", node)
 	}
 	if node == r.cfg.NodeID {
-		return 0, isRunning(node)
+		return 0, IsRunning(node)
 	}
-	ctxtime.Sleep(ctx, time.Duration(max(renewedAt, v.since)+r.staleAfter()-v.now)*time.Millisecond)
+	ctxtime.Sleep(ctx, time.Duration(max(renewedAt, v.since)+r.staleAfter()-v.Now)*time.Millisecond)
 	if r.vouch(ctx, node) {
-		return 0, isRunning(node)
+		return 0, IsRunning(node)
 	}
 	if moved, err = r.takeOver(ctx, node, renewedAt, 0); err == nil {
 		// Valkey forgets a node only if it has no copy left. The next automatic takeover may be a minute away.
@@ -135,22 +134,4 @@ func (r *Replicator) TakeOver(ctx context.Context, node string) (moved int, err 
 		err = fault.Wrap(fault.Unavailable, err, "the takeover did not finish")
 	}
 	return moved, err
-}
-
-// passOn moves the copies of jobs that were handed off to the peer's inbox, unless the peer has claimed them.
-func (r *Replicator) passOn(ctx context.Context, peer string, work []store.Handed) error {
-	if !r.state().reachable() {
-		return errUnavailable
-	}
-	for part := range slices.Chunk(work, batchJobs) {
-		args := []string{r.cfg.NodeID}
-		for _, h := range part {
-			args = append(args, h.Job.ID.String(), peer, strconv.Itoa(h.Job.Moves))
-			r.updater.copied(h.Job.ID)
-		}
-		if _, err := r.run(ctx, r.scripts.move, args...); err != nil {
-			return err
-		}
-	}
-	return nil
 }
