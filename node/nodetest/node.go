@@ -236,6 +236,7 @@ func (n *Node) WaitIdle() {
 // persistentGauges returns the gauges that need not be zero after a shutdown.
 func persistentGauges() map[string]bool {
 	return map[string]bool{
+		"aquifer_websocket_transcript_copies": true, "aquifer_websocket_transcripts_without_copy": true,
 		"aquifer_history_jobs": true, "aquifer_history_bytes": true,
 		"aquifer_store_bytes": true, "aquifer_wal_sync_lag_seconds": true, "aquifer_store_disk_full": true, "aquifer_admission_disk_full": true,
 		"aquifer_target_rps": true, "aquifer_target_rps_configured": true,

@@ -141,7 +141,7 @@ func (rd *Reader) peerPages(ctx context.Context, params url.Values) []SessionPag
 			if err == nil {
 				err = json.Unmarshal(body, &pages[i])
 			}
-			if err != nil {
+			if err != nil && slices.Contains(rd.Peers.TranscriptHolders([]string{id}), id) {
 				rd.warn(ctx, fmt.Errorf("member %s: %w", id, err))
 				pages[i] = SessionPage{Unreachable: []string{id}}
 			}

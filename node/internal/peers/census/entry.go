@@ -91,7 +91,7 @@ func (e Entry) Has(evidence Evidence) bool { return e.Evidence&evidence != 0 }
 func (e Entry) MayHold(data Data) bool {
 	final := e.Stopped || e.Leaving && e.StartedAt == 0 // a stored final report of v0.9.0 has no mark
 	switch {
-	case data == Transcripts && e.Has(TakenOver) && e.CopiesTranscripts && e.UncopiedTranscripts == 0:
+	case data == Transcripts && e.transcriptsTakenOver():
 		return false
 	case data == Transcripts:
 		return !final || time.Now().UnixMilli() < e.TranscriptsUntil

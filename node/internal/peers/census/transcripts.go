@@ -37,3 +37,13 @@ func (t *Table) WithDiskTranscripts(unreported bool) (members, regions []string)
 }
 
 func (t *Table) isSelf(e Entry) bool { return e.ID == t.ID && e.Region == t.Region }
+
+// TranscriptsCleared reports whether other nodes continue all transcripts of a member, or they have been given up.
+func (t *Table) TranscriptsCleared(id string) bool {
+	e := t.member(id)
+	return e.Has(Released) || e.transcriptsTakenOver()
+}
+
+func (e Entry) transcriptsTakenOver() bool {
+	return e.Has(TakenOver) && e.CopiesTranscripts && e.UncopiedTranscripts == 0
+}

@@ -35,7 +35,8 @@ func (c *Cluster) Unaccounted(failed []string) []string {
 
 // TranscriptHolders implements transcripts.Peers.
 func (c *Cluster) TranscriptHolders(failed []string) []string {
-	return append(slices.DeleteFunc(failed, c.cfg.Census.Released), c.cfg.Census.Away(census.Transcripts, c.PeerIDs())...)
+	failed = slices.DeleteFunc(failed, c.cfg.Census.TranscriptsCleared)
+	return append(failed, c.cfg.Census.Away(census.Transcripts, c.PeerIDs())...)
 }
 
 // Departures implements sessions.Members.

@@ -32,12 +32,24 @@ func (d *directory) observeDisk(member string, disk uint64) {
 	h.disk = disk
 }
 
-// giveUp takes the departures of the former members.
-func (d *directory) giveUp(departures map[string]time.Time) {
+// absences returns since when each former or silent member has been absent.
+func (s *Service) absences() map[string]time.Time {
+	all := make(map[string]time.Time)
+	maps.Copy(all, s.Members.Departures())
+	for _, id := range s.Members.PeerIDs() {
+		if since, _ := s.members.silentSince(id); !since.IsZero() {
+			all[id] = since
+		}
+	}
+	return all
+}
+
+// giveUp takes the result of absences.
+func (d *directory) giveUp(absences map[string]time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for member, leftAt := range departures {
-		if h := d.places[member]; h != nil && time.Since(leftAt) >= transcriptmove.AbsenceLimit {
+	for member, since := range absences {
+		if h := d.places[member]; h != nil && time.Since(since) >= transcriptmove.AbsenceLimit {
 			d.lose(h)
 		}
 	}

@@ -72,7 +72,7 @@ func (s *Service) keepDirectory(ctx context.Context) {
 	}
 	for range ctxtime.Rounds(ctx, tick) {
 		doubled := lists.refresh(ctx)
-		s.directory.giveUp(s.Members.Departures())
+		s.directory.giveUp(s.absences())
 		s.saveLost(ctx)
 		for key := range s.reportedSplits.Range {
 			s.reportedSplits.Delete(key)
