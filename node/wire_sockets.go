@@ -140,7 +140,9 @@ func (w *socketWiring) siteSessionLimits() *sitesession.Limits {
 }
 
 // newSessionService returns the service that finds and moves transcripts. It is nil if no other store can have any.
-func (w *socketWiring) newSessionService(ctx context.Context, s *sockets.Store) (*sessions.Service, *websocket.Cluster, error) {
+func (w *socketWiring) newSessionService(
+	ctx context.Context, s *sockets.Store,
+) (*sessions.Service, *websocket.Cluster, error) {
 	if w.peers.failover == nil && w.peers.cluster == nil {
 		return nil, nil, nil
 	}

@@ -18,7 +18,9 @@ func (w *socketWiring) newTranscriptCopies(s *sockets.Store, own pebblelog.Confi
 	if w.storage.holders == nil || w.peers.cluster == nil {
 		return nil
 	}
-	disk := pebblelog.Config{Dir: w.dataPath(transcriptCopiesDir), FS: own.FS, Retention: own.Retention, Logger: own.Logger}
+	disk := pebblelog.Config{
+		Dir: w.dataPath(transcriptCopiesDir), FS: own.FS, Retention: own.Retention, Logger: own.Logger,
+	}
 	return &transcriptcopy.Copies{
 		Holder: transcriptcopy.NewHolder(transcriptcopy.HolderConfig{
 			NodeID: s.NodeID, Disk: disk, Members: w.peers.cluster, Room: s.RoomForCopies, Logger: w.deps.Logger,
@@ -29,7 +31,8 @@ func (w *socketWiring) newTranscriptCopies(s *sockets.Store, own pebblelog.Confi
 	}
 }
 
-// addTranscriptCopies registers w.copies. Without them, it deletes those of an earlier process, which no deletion would reach.
+// addTranscriptCopies registers w.copies. Without them, it deletes those of an earlier process, which no deletion would
+// reach.
 func (w *socketWiring) addTranscriptCopies(service *sessions.Service) {
 	c := w.copies
 	if c == nil {
@@ -46,7 +49,8 @@ func (w *socketWiring) addTranscriptCopies(service *sessions.Service) {
 	}
 	w.register(feature{Name: "transcripts of wards", Routes: c.Routes(), Run: c.Run, Usage: c.Usage, Spare: diskBytes})
 	w.register(feature{Name: "copies of transcripts", Run: c.Ward.Run, Diagnose: c.Ward.Diagnose})
-	w.gauge("aquifer_websocket_transcripts_without_copy", "Transcripts on this node's disk of which its holder has no current copy.",
+	w.gauge("aquifer_websocket_transcripts_without_copy",
+		"Transcripts on this node's disk of which its holder has no current copy.",
 		func() float64 { return float64(c.Ward.Uncopied(w.transcripts.Counted())) })
 	w.gauge("aquifer_websocket_transcript_copies", "Copies of other nodes' transcripts that this node holds.",
 		func() float64 { return float64(c.Count()) })

@@ -15,7 +15,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
 
-// Source returns the operations with which Config.Follower brings its copies up to date. Other programs cannot use them.
+// Source returns the operations with which Config.Follower brings its copies up to date. Other programs cannot use
+// them.
 func (s *Store) Source() transcriptmove.Source { return source{s} }
 
 type source struct{ store *Store }
@@ -80,7 +81,8 @@ func (o *offer) resend(t *txn, at transcriptmove.Position) (transcriptmove.Delta
 	return d, err
 }
 
-// emit lets add extend the Update of a batch. It runs after all operations of the batch, so it reads what their Deltas lead to.
+// emit lets add extend the Update of a batch. It runs after all operations of the batch, so it reads what their Deltas
+// lead to.
 func emit[T any](ctx context.Context, s *Store, add func(*txn, *transcriptmove.Update) (T, error)) (none T, _ error) {
 	result, err := callKey(ctx, s, sessionKey{}, func(t *txn, _ sessionKey) (*T, error) {
 		result := new(T)
@@ -106,11 +108,13 @@ func (t *txn) update(follower transcriptmove.Follower) (*transcriptmove.Update, 
 		return nil, err
 	}
 	t.db.commits++
-	u := &transcriptmove.Update{Stamp: transcriptmove.Stamp{History: t.db.history, Commits: t.db.commits}, Deltas: deltas}
+	stamp := transcriptmove.Stamp{History: t.db.history, Commits: t.db.commits}
+	u := &transcriptmove.Update{Stamp: stamp, Deltas: deltas}
 	for _, add := range t.additions {
 		err = errors.Join(err, add(u))
 	}
-	return u, errors.Join(err, t.batch.Set(commitsKey(t.db.history), binary.BigEndian.AppendUint64(nil, t.db.commits), nil))
+	commits := binary.BigEndian.AppendUint64(nil, stamp.Commits)
+	return u, errors.Join(err, t.batch.Set(commitsKey(stamp.History), commits, nil))
 }
 
 // deltas sorts the writes of the batch by transcript. It omits the indexes, which a Target derives from the heads.
@@ -178,9 +182,14 @@ func valueOf(r pebble.Reader, key []byte) ([]byte, error) {
 	return slices.Clone(value), closer.Close()
 }
 
-// heads visits a page of the heads from a key on, including the expired ones. It returns the start of the next page, or nil.
-func (t *txn) heads(from transcript.Key, visit func(s sessionKey, encoded []byte) error) (next *transcript.Key, err error) {
-	it, err := t.batch.NewIter(&pebble.IterOptions{LowerBound: sessionKey(from).prefix(0), UpperBound: []byte{prefixTranscript + 1}})
+// heads visits a page of the heads from a key on, including the expired ones. It returns the start of the next page, or
+// nil.
+func (t *txn) heads(
+	from transcript.Key, visit func(s sessionKey, encoded []byte) error,
+) (next *transcript.Key, err error) {
+	it, err := t.batch.NewIter(&pebble.IterOptions{
+		LowerBound: sessionKey(from).prefix(0), UpperBound: []byte{prefixTranscript + 1},
+	})
 	if err != nil {
 		return nil, err
 	}

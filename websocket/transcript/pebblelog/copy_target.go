@@ -14,8 +14,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
 
-// copyState is the part of a head that only a copy has. The head of a partial or superseded copy has expired, so that all
-// other code ignores it.
+// copyState is the part of a head that only a copy has. The head of a partial or superseded copy has expired, so that
+// all other code ignores it.
 type copyState struct {
 	// Digest is that of the original's head.
 	Digest uint64 `cbor:"1,keyasint,omitempty"`
@@ -35,7 +35,9 @@ func (c target) State(ctx context.Context) (transcriptmove.TargetState, error) {
 	if c.store.unused() {
 		return transcriptmove.TargetState{}, nil
 	}
-	return callKey(ctx, c.store, sessionKey{}, func(t *txn, _ sessionKey) (transcriptmove.TargetState, error) { return t.targetState() })
+	return callKey(ctx, c.store, sessionKey{}, func(t *txn, _ sessionKey) (transcriptmove.TargetState, error) {
+		return t.targetState()
+	})
 }
 
 func (t *txn) targetState() (state transcriptmove.TargetState, _ error) {

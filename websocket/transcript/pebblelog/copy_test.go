@@ -102,8 +102,9 @@ func contents(t *testing.T, s *Store) map[string][]any {
 
 func (c *copied) wantEqual() {
 	c.t.Helper()
-	if own, copies := contents(c.t, c.own), contents(c.t, c.copies); !reflect.DeepEqual(own, copies) || len(c.lacking) > 0 {
-		c.t.Fatalf("%d transcripts have %d copies that differ, and %d are lacking", len(own), len(copies), len(c.lacking))
+	own, copies := contents(c.t, c.own), contents(c.t, c.copies)
+	if !reflect.DeepEqual(own, copies) || len(c.lacking) > 0 {
+		c.t.Fatalf("%d transcripts have %d other copies, and %d are lacking", len(own), len(copies), len(c.lacking))
 	}
 }
 
@@ -121,10 +122,11 @@ func TestCopiesEqualTheirOriginalsAlsoAfterMissedUpdates(t *testing.T) {
 			case n == 2:
 				_ = c.own.Renew(t.Context(), session)
 			case n < 20:
-				e = transcript.Entry{Direction: transcript.FromBackend, Type: protocol.TypeEvent, MessageID: id, CausedBy: id}
+				e.Direction, e.Type, e.CausedBy = transcript.FromBackend, protocol.TypeEvent, id
 				fallthrough
 			default:
-				must(c.own.Append(t.Context(), session, transcript.Batch{Entries: []transcript.Entry{e}, Claim: n%2 == 0, Unique: true}))
+				b := transcript.Batch{Entries: []transcript.Entry{e}, Claim: n%2 == 0, Unique: true}
+				must(c.own.Append(t.Context(), session, b))
 			}
 			synctest.Wait()
 		}
@@ -193,7 +195,8 @@ func TestBackupLacksTheCommitsThatFollowIt(t *testing.T) {
 	backup, _ := start(t, Config{FS: c.own.cfg.FS, Dir: "backup", Retention: lasting})
 	empty, _ := start(t, Config{FS: vfs.NewMem(), Retention: lasting})
 	includes := func(s *Store, stamp transcriptmove.Stamp) bool { return must(s.Source().Includes(t.Context(), stamp)) }
-	got := []bool{includes(c.own, c.lastAccepted), includes(backup, early), includes(backup, c.lastAccepted), includes(empty, early)}
+	last := c.lastAccepted
+	got := []bool{includes(c.own, last), includes(backup, early), includes(backup, last), includes(empty, early)}
 	if want := []bool{true, true, false, false}; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
@@ -216,7 +219,8 @@ func TestNoMoveReplacesAnotherBranch(t *testing.T) {
 	}
 	wantStored(t, c.own, parts[0], true, false)
 	wantStored(t, taker, offerAll(t, c.own, "b")[0], true, false)
-	if must(c.own.Mover().Retire(t.Context(), key, 0, lower.At(1))) || !must(c.own.Mover().Retire(t.Context(), key, 0, lower.At(2))) {
+	retires := func(seq uint64) bool { return must(c.own.Mover().Retire(t.Context(), key, 0, lower.At(seq))) }
+	if retires(1) || !retires(2) {
 		t.Error("Retire must wait for the last entry, and no longer")
 	}
 	wantStored(t, c.own, parts[0], true, true)

@@ -71,8 +71,8 @@ func (o *offer) addPart(t *txn, at transcriptmove.Position, sent head, repeated 
 	return err
 }
 
-// read fills a part with the records from a key on, or from the start if that is nil. It puts the first record that does not
-// fit at the start of o.rest.
+// read fills a part with the records from a key on, or from the start if that is nil. It puts the first record that
+// does not fit at the start of o.rest.
 func (o *offer) read(t *txn, part *transcriptmove.Part, from []byte) (complete bool, err error) {
 	s := sessionKey(part.Key)
 	if from == nil {

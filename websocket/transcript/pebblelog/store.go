@@ -126,7 +126,8 @@ func call[T any](ctx context.Context, s *Store, session string, f func(*txn, ses
 	return callKey(ctx, s, sessionKey(transcript.KeyOf(session)), f)
 }
 
-// callKey is call for a key. The zero key is for operations that show no entries, and so need not wait for their copies.
+// callKey is call for a key. The zero key is for operations that show no entries, and so need not wait for their
+// copies.
 func callKey[T any](ctx context.Context, s *Store, key sessionKey, f func(*txn, sessionKey) (T, error)) (T, error) {
 	var result, none T
 	var refusal error // concerns only this operation

@@ -7,9 +7,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
-// A takeover continues a transcript from its copy, in the same epoch, so that clients keep their cursors. The original may
-// have entries that the copy lacks, so the two are different branches. The higher branch counts, but no move replaces the
-// lower one. Its node first adds its appended events to the higher one.
+// A takeover continues a transcript from its copy, in the same epoch, so that clients keep their cursors. The original
+// may have entries that the copy lacks, so the two are different branches. The higher branch counts, but no move
+// replaces the lower one. Its node first adds its appended events to the higher one.
 //
 // The branch is the upper part of Version.Moves, so v0.13.0 prefers the higher one too.
 const (
@@ -20,7 +20,8 @@ const (
 // Branch is 0 for a transcript that has never been taken over.
 func (v Version) Branch() uint64 { return v.Moves >> movesBits }
 
-// TakenBy returns the version with which a node continues a copy. If two nodes do so, the fresher copy gets the higher branch.
+// TakenBy returns the version with which a node continues a copy. If two nodes do so, the fresher copy gets the higher
+// branch.
 func (v Version) TakenBy(node string) Version {
 	taker := uint64(crc32.ChecksumIEEE([]byte(node))) % (1 << takerBits)
 	v.Moves = (max(uint64(v.Updated), v.Branch()>>takerBits+1)<<takerBits | taker) << movesBits

@@ -8,9 +8,9 @@ import (
 
 // A store can be followed by a second one on another node, which then has a copy of each transcript.
 //
-// The Source emits an Update for each commit, and the Target applies them in order. Every change of a transcript changes
-// its head, so a digest of the head identifies its contents. A Delta names the digest that it builds on. A Target that
-// has missed an Update therefore reports the transcript as lacking, and never stores one with a hole.
+// The Source emits an Update for each commit, and the Target applies them in order. Every change of a transcript
+// changes its head, so a digest of the head identifies its contents. A Delta names the digest that it builds on. A
+// Target that has missed an Update therefore reports the transcript as lacking, and never stores one with a hole.
 
 // Stamp identifies a commit. History differs each time that the database is opened.
 type Stamp struct{ History, Commits uint64 }
@@ -31,8 +31,8 @@ type Delta struct {
 	Writes []Write
 	// Head is empty if the transcript is gone.
 	Head []byte
-	// A transcript that is sent again may take several Deltas. From the one that is Partial until the one that Completes
-	// it, the copy is unusable.
+	// A transcript that is sent again may take several Deltas. From the one that is Partial until the one that
+	// Completes it, the copy is unusable.
 	Partial, Completes bool
 }
 
@@ -66,8 +66,8 @@ type Follower interface {
 	Following() bool
 	// Follow gets each Update once it is durable. It must not block.
 	Follow(Update)
-	// Await returns when the Target has the updates so far, or has been given up. A store calls it before it acknowledges
-	// a write or reveals one.
+	// Await returns when the Target has the updates so far, or has been given up. A store calls it before it
+	// acknowledges a write or reveals one.
 	Await(ctx context.Context)
 }
 
@@ -95,8 +95,8 @@ type TargetState struct {
 type Target interface {
 	Finder
 	State(ctx context.Context) (TargetState, error)
-	// Apply stores updates. It returns the transcripts of which it lacks a current copy, and by how many the copies have
-	// grown. Without room, it deletes each copy that it should change.
+	// Apply stores updates. It returns the transcripts of which it lacks a current copy, and by how many the copies
+	// have grown. Without room, it deletes each copy that it should change.
 	Apply(ctx context.Context, updates []Update, room bool) (lacking []transcript.Key, added int, err error)
 	// Evict deletes the copies that have been idle for longest, until it has freed a percentage of the store.
 	Evict(ctx context.Context, percent int64) ([]transcript.Key, error)
@@ -104,8 +104,8 @@ type Target interface {
 	Seal(ctx context.Context) error
 	// Export reads copies as Store.Offer does, with the versions that Version.TakenBy gives them.
 	Export(ctx context.Context, node string, list []Position) (parts []Part, rest []Position, err error)
-	// Remove deletes copies, and returns how many there were. If the originals are superseded, it leaves a trace of each
-	// until that would have expired.
+	// Remove deletes copies, and returns how many there were. If the originals are superseded, it leaves a trace of
+	// each until that would have expired.
 	Remove(ctx context.Context, keys []transcript.Key, superseded bool) (int, error)
 	// Superseded returns a page of those traces, and the start of the next page or nil.
 	Superseded(ctx context.Context, from transcript.Key) (page []Copy, next *transcript.Key, err error)

@@ -5,7 +5,8 @@
 //  3. The sender deletes its copy if the receiver has stored it, and opens it again if the receiver has refused it. Without a
 //     response it can only repeat the offer, also after a restart.
 //
-// A store can also keep a copy of each transcript on another node (copies.go), which continues it after a takeover (branch.go).
+// A store can also keep a copy of each transcript on another node (copies.go), which continues it after a takeover
+// (branch.go).
 //
 // The types are sent between nodes as CBOR.
 package transcriptmove

@@ -102,7 +102,8 @@ func (s *Service) applyAt(ctx context.Context, to route, c websocket.Change) (we
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	m, err := exchange.Send(ctx, peers, place, changePath, changeMessage{Change: c, WholeRegion: to.region != "", Disk: to.disk})
+	request := changeMessage{Change: c, WholeRegion: to.region != "", Disk: to.disk}
+	m, err := exchange.Send(ctx, peers, place, changePath, request)
 	switch {
 	case err != nil:
 		err = unavailable(place)

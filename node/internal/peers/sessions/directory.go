@@ -230,7 +230,8 @@ func (s *Service) announce(keys ...transcript.Key) {
 }
 
 func (s *Service) announceToMember(ctx context.Context, id string, keys []transcript.Key) (answer, error) {
-	_, err := exchange.Send(ctx, s.Members, id, directoryPath, directoryMessage{Place: s.NodeID, Keys: keys, Disk: s.DiskID})
+	m := directoryMessage{Place: s.NodeID, Keys: keys, Disk: s.DiskID}
+	_, err := exchange.Send(ctx, s.Members, id, directoryPath, m)
 	return answer{}, err
 }
 

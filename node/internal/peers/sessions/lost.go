@@ -11,9 +11,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
 
-// A member's sessions count as lost once it responds with another disk, or has been given up. A lost session starts again
-// with a marker, unless a node announces or lists it first, as after a takeover. Nothing else remembers such a session,
-// so each node stores the set.
+// A member's sessions count as lost once it responds with another disk, or has been given up. A lost session starts
+// again with a marker, unless a node announces or lists it first, as after a takeover. Nothing else remembers such a
+// session, so each node stores the set.
 
 // lostKey is the pair that holds directory.lost.
 const lostKey = "lost-sessions"

@@ -82,7 +82,8 @@ func (s *Service) merge(ctx context.Context, keys []transcript.Key) (dropped int
 	return int(drops.Load()), drops.Load() > 0 || copied.Load()
 }
 
-// mergeInto copies this node's transcript, which has a branch, to a better one, and reports whether it could then drop it.
+// mergeInto copies this node's transcript, which has a branch, to a better one, and reports whether it could then drop
+// it.
 func (s *Service) mergeInto(ctx context.Context, branch uint64, best located) bool {
 	own, err := s.Catalog.Stat(ctx, best.Key)
 	switch {

@@ -10,8 +10,8 @@
 // all the same, as after a partition, its appended events are copied between them (split.go). A node that leaves
 // merges its transcript with the receiver's (merge.go).
 //
-// With package transcriptcopy, a dead node's holder continues its transcripts (takeover.go). A session whose transcript is
-// gone all the same starts again with a marker (lost.go).
+// With package transcriptcopy, a dead node's holder continues its transcripts (takeover.go). A session whose transcript
+// is gone all the same starts again with a marker (lost.go).
 //
 // In Valkey, a region's members share their transcripts. Those never move, and only the regions with another
 // Valkey are searched (regions.go), and the nodes that have yet to change to it (disks.go).
@@ -74,6 +74,7 @@ type Config struct {
 // Service finds and moves transcripts. It is safe for concurrent use.
 type Service struct {
 	Config
+	startedAt        time.Time
 	members, regions *searcher
 	// toMembers and toRegions announce this node's new transcripts.
 	toMembers, toRegions *searcher
@@ -85,7 +86,8 @@ type Service struct {
 	recent               recentRoutes
 	enrolled             atomic.Pointer[map[string]bool] // whether a region has used this store recently, if it ever has
 	stopping             atomic.Bool
-	// receiving has a unit for each call of whileReceiving, so that a node that is being emptied can wait for the last ones.
+	// receiving has a unit for each call of whileReceiving, so that a node that is being emptied can wait for the last
+	// ones.
 	receiving *semaphore.Weighted
 	moving    chan struct{}           // a one-slot semaphore that serializes the passes
 	wasInUse  map[transcript.Key]bool // guarded by moving
@@ -95,7 +97,10 @@ type Service struct {
 
 // New returns a Service. It starts nothing.
 func New(c Config) *Service {
-	s := &Service{Config: c, moving: make(chan struct{}, 1), receiving: semaphore.NewWeighted(math.MaxInt64)}
+	s := &Service{
+		Config: c, startedAt: time.Now(),
+		moving: make(chan struct{}, 1), receiving: semaphore.NewWeighted(math.MaxInt64),
+	}
 	s.left.Store(-1)
 	s.members = newSearcher(memberTimeout, s.memberIDs, s.askMember)
 	s.regions = newSearcher(regionTimeout, s.regionIDs, s.askRegion)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -15,9 +16,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
 
-// A takeover continues each copy as a higher branch of its transcript. If the original's node returns, its branch may have
-// messages that the copy never got, as after a partition. That node adds the appended ones to the higher branch, marks
-// the loss of any others, and then retires its own.
+// A takeover continues each copy as a higher branch of its transcript. If the original's node returns, its branch may
+// have messages that the copy never got, as after a partition. That node adds the appended ones to the higher branch,
+// marks the loss of any others, and then retires its own.
 
 var (
 	errNoRoom   = errors.New("the node takes no transcripts now")
@@ -97,7 +98,8 @@ func (s *Service) Adopt(ctx context.Context, from *transcriptcopy.Store, group [
 	return errors.Join(err, from.Remove(ctx, adopted, true), from.Remove(ctx, outdated, false))
 }
 
-// acceptCopies stores copies as this node's transcripts. It reports for each that it has finished whether the store has it.
+// acceptCopies stores copies as this node's transcripts. It reports for each that it has finished whether the store has
+// it.
 func (s *Service) acceptCopies(
 	ctx context.Context, from *transcriptcopy.Store, list []transcriptmove.Position,
 ) (map[transcript.Key]bool, error) {
@@ -128,7 +130,8 @@ func (s *Service) acceptCopies(
 	return outcomes, nil
 }
 
-// mergeCopy adds a copy that the store has refused to the transcript that is in its way. It reports whether the copy can go.
+// mergeCopy adds a copy that the store has refused to the transcript that is in its way. It reports whether the copy
+// can go.
 func (s *Service) mergeCopy(ctx context.Context, from transcript.Catalog, key transcript.Key, found everywhere) bool {
 	held, err := from.Stat(ctx, key)
 	best := found.copiesOf(key).best()
@@ -146,11 +149,12 @@ func (s *Service) mergeCopy(ctx context.Context, from transcript.Catalog, key tr
 // salvage adds the appended events that only one transcript has to another that replaces it. If drop then returns true,
 // it marks the loss of the remaining messages.
 func (s *Service) salvage(
-	ctx context.Context, from transcript.Catalog, own transcript.Summary, into located, drop func(copied protocol.Cursor) bool,
+	ctx context.Context, from transcript.Catalog, own transcript.Summary, into located,
+	drop func(copied protocol.Cursor) bool,
 ) bool {
 	fork := own.At(transcriptmove.Fork(own.Bounds, into.Bounds()))
 	s.copied.advance(own.Key, into.Epoch, fork)
-	loses := hasBackendMessages(ctx, from, own, fork)
+	loses := s.hasBackendMessages(ctx, from, own, fork)
 	if !drop(s.mendWith(ctx, from, own, into, true)) {
 		return false
 	}
@@ -162,7 +166,10 @@ func (s *Service) salvage(
 }
 
 // hasBackendMessages reports whether a backend has written any entry after a position. After an error, it assumes so.
-func hasBackendMessages(ctx context.Context, from transcript.Catalog, t transcript.Summary, at protocol.Cursor) bool {
+// It omits those that were waiting for their copies in a crash, because no client has received them.
+func (s *Service) hasBackendMessages(
+	ctx context.Context, from transcript.Catalog, t transcript.Summary, at protocol.Cursor,
+) bool {
 	for at.Seq < t.Newest {
 		page, err := from.ReadKey(ctx, t.Key, at, splitPage)
 		if err != nil || len(page.Entries) == 0 {
@@ -170,7 +177,9 @@ func hasBackendMessages(ctx context.Context, from transcript.Catalog, t transcri
 		}
 		for i := range page.Entries {
 			e := &page.Entries[i]
-			if e.Direction == transcript.FromBackend && e.Type != protocol.TypeLoss && !e.Appended() {
+			age := t.Updated.Sub(time.UnixMilli(e.RecordedAt))
+			inCrash := t.Updated.Before(s.startedAt) && age < transcriptcopy.AwaitLimit
+			if e.Direction == transcript.FromBackend && e.Type != protocol.TypeLoss && !e.Appended() && !inCrash {
 				return true
 			}
 			at = e.Cursor
@@ -244,8 +253,8 @@ func (s *Service) awaitSettled(ctx context.Context) error {
 	return s.Copies.Ward.AwaitSettled(ctx, moveWait)
 }
 
-// addCopies adds the copies of other nodes' transcripts to an answer. It must precede the search of the node's own store,
-// to which a takeover moves them.
+// addCopies adds the copies of other nodes' transcripts to an answer. It must precede the search of the node's own
+// store, to which a takeover moves them.
 func (s *Service) addCopies(ctx context.Context, a *answer, keys []transcript.Key) error {
 	if s.Copies == nil {
 		return nil

@@ -58,7 +58,9 @@ type Holder struct {
 
 // NewHolder returns a Holder. It starts nothing.
 func NewHolder(c HolderConfig) *Holder {
-	return &Holder{HolderConfig: c, loaded: make(chan struct{}), sealed: make(chan struct{}, 1), stores: make(map[string]*Store)}
+	return &Holder{
+		HolderConfig: c, loaded: make(chan struct{}), sealed: make(chan struct{}, 1), stores: make(map[string]*Store),
+	}
 }
 
 // Run keeps the stores open and within their room, and finishes takeovers, until ctx ends.

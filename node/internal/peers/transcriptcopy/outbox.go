@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// awaitLimit is how long a message waits for its copy. After that, none waits until the holder is fast again.
-	awaitLimit = time.Second
+	// AwaitLimit is how long a message waits for its copy. After that, none waits until the holder is fast again.
+	AwaitLimit = time.Second
 	// maxBacklog bounds the bytes that a slow holder has yet to get. Otherwise the writers wait, which bounds them too.
 	maxBacklog = 16 << 20
 )
@@ -61,7 +61,7 @@ func (o *outbox) await(ctx context.Context) {
 	select {
 	case <-last:
 	case <-ctx.Done():
-	case <-time.After(awaitLimit):
+	case <-time.After(AwaitLimit):
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		o.slow = true
@@ -83,7 +83,7 @@ func (o *outbox) pending() []transcriptmove.Update {
 func (o *outbox) confirm(n int, took time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.slow = o.slow && took >= awaitLimit
+	o.slow = o.slow && took >= AwaitLimit
 	o.release(min(n, len(o.updates)))
 }
 

@@ -1,9 +1,9 @@
-// Package transcriptcopy keeps a copy of each transcript on a node's disk at the node's holder. Package holder chooses that
-// member, and decides on takeovers.
+// Package transcriptcopy keeps a copy of each transcript on a node's disk at the node's holder. Package holder chooses
+// that member, and decides on takeovers.
 //
-//   - The Ward sends each commit of its store, and the store waits for the confirmation before it acknowledges a message
-//     (outbox.go). While the holder is away, nothing waits. Each new stream audits all copies, and resends the outdated
-//     ones (stream.go).
+//   - The Ward sends each commit of its store, and the store waits for the confirmation before it acknowledges a
+//     message (outbox.go). While the holder is away, nothing waits. Each new stream audits all copies, and resends the
+//     outdated ones (stream.go).
 //   - The Holder has one store for each ward, within a share of its disk (holder.go, room.go).
 //   - In a takeover, the holder seals that store, and adopts the copies as its own transcripts (takeover.go). They then
 //     move to their homes like any other. A trace of each remains, by which a ward that returns retires its originals.

@@ -8,6 +8,8 @@ const (
 	fullPercent = 70
 	// Above highPercent, the copies that have been idle for longest are evicted, down to lowPercent.
 	highPercent, lowPercent = 90, 80
+	// urgentPercent replaces highPercent for a ward that may have died, whose copies may be the only ones.
+	urgentPercent = 200
 )
 
 // Usage returns the bytes that the copies take on disk, and in memory that the Go runtime may not account for.
@@ -30,7 +32,6 @@ func (h *Holder) usedPercent() int64 {
 	return 100 + live
 }
 
-// makeRoom spares the copies of a ward that may have died, because they may be the only ones.
 func (h *Holder) makeRoom(ctx context.Context) {
 	stores := h.all()
 	if len(stores) == 0 {
@@ -38,7 +39,11 @@ func (h *Holder) makeRoom(ctx context.Context) {
 	}
 	used := h.usedPercent()
 	for _, s := range stores {
-		if used <= highPercent || s.quiet() || s.sealed.Load() || s.count.Load() == 0 {
+		limit := int64(highPercent)
+		if s.quiet() {
+			limit = urgentPercent
+		}
+		if used <= limit || s.sealed.Load() || s.count.Load() == 0 {
 			continue
 		}
 		evicted, err := s.target.Evict(ctx, 100-100*lowPercent/used)

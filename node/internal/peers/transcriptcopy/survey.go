@@ -12,15 +12,17 @@ import (
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
-// Any member may have copies from an earlier process of this node, or may have taken it over. So a ward asks each member
-// until it has responded, and a former holder until its copies are gone. It does not wait for one that is absent.
+// Any member may have copies from an earlier process of this node, or may have taken it over. So a ward asks each
+// member until it has responded, and a former holder until its copies are gone. It does not wait for one that is
+// absent.
 
 // startPause is how often a starting node checks whether it knows its members.
 const startPause = 50 * time.Millisecond
 
 var errUnsurveyed = errors.New("the node has yet to compare its transcripts with their copies")
 
-// Unsettled returns an error until the node has asked its members for their copies. Until then, its store must count as absent.
+// Unsettled returns an error until the node has asked its members for their copies. Until then, its store must count as
+// absent.
 func (w *Ward) Unsettled() error {
 	if chans.Poll(w.surveyed) {
 		return nil

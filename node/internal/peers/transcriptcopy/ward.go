@@ -114,7 +114,8 @@ func (w *Ward) sendTo(ctx context.Context, choice holder.Choice) (again bool) {
 	case errors.Is(err, errors.ErrUnsupported):
 		w.progress.Store(&progress{Choice: choice, unsupported: true})
 	case s.confirmed && ctx.Err() == nil:
-		w.Logger.InfoContext(ctx, "transcripts get no copies until their holder responds", "holder", choice.Member.ID, "error", err)
+		w.Logger.InfoContext(ctx, "transcripts get no copies until their holder responds",
+			"holder", choice.Member.ID, "error", err)
 	}
 	w.outbox.close()
 	return false
@@ -147,8 +148,8 @@ func (w *Ward) Diagnose(f *fleetwire.Findings) {
 	switch p := w.progress.Load(); {
 	case p == nil:
 	case p.unsupported:
-		f.Noticef("The WebSocket transcripts of %s have no copies, because its holder %s keeps no transcripts on its disk.",
-			w.NodeID, p.Member.ID)
+		f.Noticef("The WebSocket transcripts of %s have no copies, because its holder %s keeps no transcripts "+
+			"on its disk.", w.NodeID, p.Member.ID)
 	case p.full && p.lacking > 0:
 		f.Noticef("Some WebSocket transcripts of %s have no copy, because its holder %s is short of room. "+
 			"Free some disk space there, or raise AQUIFER_DB_MAX_BYTES.", w.NodeID, p.Member.ID)

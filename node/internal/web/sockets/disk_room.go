@@ -49,8 +49,8 @@ func (s *Store) DiskRoom() transcript.Room {
 	return room
 }
 
-// RoomForCopies returns the disk space for the copies of other nodes' transcripts. They take up to a third of the store's
-// limit, and only what the node's own data leaves of its first four fifths.
+// RoomForCopies returns the disk space for the copies of other nodes' transcripts. They take up to a third of the
+// store's limit, and only what the node's own data leaves of its first four fifths.
 func (s *Store) RoomForCopies() int64 {
 	view := s.Gate.View()
 	limit := view.DBMaxBytes
