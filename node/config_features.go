@@ -117,7 +117,7 @@ type RegionsConfig struct {
 	FlyAPIToken         string   `env:"FLY_API_TOKEN" secret:"true" doc:"fly-machines: a Fly.io token that may list the app's Machines."`
 	FlyApp              string   `env:"FLY_APP_NAME" doc:"Name of the Fly.io app. Fly.io sets it."`
 	FlyProcessGroup     string   `env:"FLY_PROCESS_GROUP" doc:"fly-machines: only Machines of this process group are nodes. Fly.io sets it."`
-	Failover            string   `env:"AQUIFER_REGION_FAILOVER" default:"off" unit:"off, jobs or all" doc:"With jobs, this region's jobs move to another region if this one is lost or cannot connect to their target. With all, jobs for private addresses move too. See docs/operate/region-failover.md."`
+	Failover            string   `env:"AQUIFER_REGION_FAILOVER" default:"off" unit:"off, jobs or all" doc:"With jobs, this region's jobs move to another region if this one is lost or cannot connect to their target. With all, jobs for private addresses move too. With either, the region shares its idempotency keys with the others. See docs/operate/region-failover.md."`
 }
 
 // provider returns the provider in effect, or "" if redirects are off.

@@ -34,6 +34,7 @@ func (d jobDeleter) delete(ctx context.Context, keys map[job.ID]job.Key) error {
 		_ = d.updateValkey(ctx, stored) // some jobs may be gone; the store's error is the one to report
 		return fault.Wrap(fault.Unavailable, err, "the store cannot delete jobs now")
 	}
+	d.jobs.regionKeys.Deleted(stored)
 	for _, id := range ids {
 		d.jobs.clients.Delete(id)
 	}

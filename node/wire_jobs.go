@@ -20,6 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/resultroom"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/regionkeys"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/agenda"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
@@ -80,6 +81,8 @@ type jobParts struct {
 	watch      fleetjobs.JobWatch
 	clients    *relay.Clients
 	hub        *events.Hub
+
+	regionKeys *regionkeys.Service // nil unless jobs move between regions
 
 	undelivered undelivered.Log
 	absences    progress.Absences
@@ -286,6 +289,7 @@ func (w *jobWiring) newCompletion() *worker.Ending {
 
 func (w *jobWiring) jobFinished(s job.Snapshot) {
 	w.watch.Changed(s.Job.ID)
+	w.regionKeys.Ended(s)
 	if s.Job.Request.BatchLine != nil {
 		w.batches.service.Finished(s)
 	}

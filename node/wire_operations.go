@@ -43,7 +43,7 @@ func (w *peerWiring) addOperations(context.Context) error {
 	w.jobs.runner.Worker.Cancelled, w.jobs.hookRunner.Drops = w.operations.Cancels, w.operations.DropsWebhook
 	w.register(feature{Name: "operations", Configure: w.configureOperations})
 	if w.taker.Copies != nil {
-		w.taker.Copies = checkedImporter{w.taker.Copies, w.operations}
+		w.taker.Copies = checkedImporter{w.taker.Copies, w.jobArrived}
 	}
 	return nil
 }
@@ -68,16 +68,22 @@ func (r checkedResults) Result(ctx context.Context, key job.Key) (string, error)
 	return r.Results.Result(ctx, key)
 }
 
-// checkedImporter has the stored operations applied to the finished jobs that it stores.
+// jobArrived is called for each job, finished or not, that the node has got from another.
+func (w *peerWiring) jobArrived(j *job.Job) {
+	w.operations.Arrived(j)
+	w.jobs.regionKeys.Stored(j)
+}
+
+// checkedImporter reports the finished jobs that it stores.
 type checkedImporter struct {
 	handoff.Importer
-	operations *operations.Service
+	arrived func(*job.Job)
 }
 
 func (i checkedImporter) Import(ctx context.Context, copies []store.Handed) (int, error) {
 	added, err := i.Importer.Import(ctx, copies)
 	for _, h := range copies {
-		i.operations.Arrived(h.Job)
+		i.arrived(h.Job)
 	}
 	return added, err
 }

@@ -81,7 +81,7 @@ func (w *peerWiring) build(ctx context.Context) error {
 		}
 	}
 	w.addOrderPeers()
-	return w.addFailover()
+	return w.addFailover(ctx)
 }
 
 // Spares reports whether work gets another attempt, because it will move to a member or a region that can connect.
@@ -120,7 +120,7 @@ func (w *peerWiring) jobJoined(j *job.Job) {
 		w.cluster.ClaimRoute(j.Request.Route)
 	}
 	w.batches.service.Joined(j)
-	w.operations.Arrived(j)
+	w.jobArrived(j)
 	if w.jobs.order.Covers(j) {
 		w.jobs.order.Changed(j)
 	}
@@ -238,7 +238,7 @@ func (w *peerWiring) startReplication(ctx context.Context) error {
 	node := replication.Node{
 		Take: w.takeOver, Room: w.taker.Room, Release: w.taker.Lines.Release, Left: w.taker.Lines.Left,
 		Withdraw: w.withdraw, Scheduler: w.jobs.scheduler, Draining: w.draining.Load,
-		Interrupted: w.telemetry.calls.Interrupted, Imported: w.operations.Arrived,
+		Interrupted: w.telemetry.calls.Interrupted, Imported: w.jobArrived,
 	}
 	if w.storage.valkey != nil {
 		node.Restore = w.operations.Restore

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"math"
 	"net/http"
 	"time"
 
@@ -170,11 +171,11 @@ func (w *peerWiring) runRegions(ctx context.Context, router *redirect.Router, pi
 }
 
 // addFailover registers the moves of jobs between regions.
-func (w *peerWiring) addFailover() (err error) {
+func (w *peerWiring) addFailover(ctx context.Context) (err error) {
 	if !w.cfg.movesBetweenRegions() {
 		return nil
 	}
-	w.failover, err = failover.New(failover.Config{
+	w.failover, err = failover.New(ctx, failover.Config{
 		Region: w.cfg.Regions.Self, NodeID: w.cfg.memberID(), Mode: w.cfg.Regions.Failover, Takeover: seconds(w.cfg.Replication.TakeoverSeconds),
 		QueuedTTL: w.cfg.QueuedTTL(), KeyTTL: w.cfg.keyRetention(), CompletedTTL: w.cfg.CompletedTTL(), SharedKeys: w.cfg.claimsKeys(),
 		Records: w.regionMoves, Router: w.regions, Store: w.storage.store, Copies: w.storage.valkey, Cluster: w.cluster, Keys: w.keys,
@@ -182,6 +183,8 @@ func (w *peerWiring) addFailover() (err error) {
 		Taker: w.taker, Holds: w.jobs.holds, Scheduler: w.jobs.scheduler,
 		Unreachable: &reach.Mover{Monitor: w.transport.regionReach, Queues: w.jobs.queueViews}, HasClient: w.jobs.clients.HasWaiter,
 		Paused: w.limits.policy.Paused, HeldJobs: w.heldJobs, LookupIP: w.deps.LookupIP, Logger: w.deps.Logger,
+		Repeated: w.operations.Repeated, KeyBudget: w.regionKeyBudget, Registerer: w.deps.Registry,
+		DiskFull:     func() bool { return w.storage.ready() != nil || w.storage.gate.CheckDisk() != nil },
 		Ready:        func() error { return cmp.Or(w.failover.CheckDrained(), w.checkDraining(), w.features.Ready()) },
 		Lacks:        w.lacks,
 		MayRepeat:    w.mayRepeatLocalJob,
@@ -215,8 +218,23 @@ func (w *peerWiring) addFailover() (err error) {
 		Drain: func(context.Context) func() { stop(); return nil },
 		Close: stop,
 	})
+	keys := w.failover.RegionKeys
+	w.jobs.regionKeys = keys
+	w.register(feature{Name: "keys of regions", Run: keys.Run, Diagnose: keys.Diagnose, Stop: flushOnStop(keys.Flush)})
 	w.addRegionReach()
 	return nil
+}
+
+// regionKeyBudget returns the disk space for other regions' idempotency keys: a tenth of what the store may use.
+func (w *peerWiring) regionKeyBudget() int64 {
+	limit := w.storage.gate.View().DBMaxBytes
+	if limit <= 0 {
+		limit = math.MaxInt64
+	}
+	if _, total, err := w.diskSpace(); err == nil && total > 0 {
+		limit = min(limit, total)
+	}
+	return limit / 10
 }
 
 // mayRepeatLocalJob is failover.Config.MayRepeat.

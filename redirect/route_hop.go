@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
 )
 
@@ -52,6 +53,9 @@ func (rt *Router) nodes(include func(*endpoint) bool) map[string][]Node {
 	}
 	return all
 }
+
+// AwaitProbes returns after the first discovery and its probes. A silent node delays that by two seconds.
+func (rt *Router) AwaitProbes(ctx context.Context) { chans.Await(ctx, rt.probed) }
 
 // Refresh probes all nodes, including those that would wait for the next poll. It returns when the probes have ended.
 func (rt *Router) Refresh(ctx context.Context) { rt.probeAll(ctx) }

@@ -166,7 +166,7 @@ if [[ -n $new ]] && has_secret AQUIFER_VALKEY_URL; then
 	set_default AQUIFER_REPLICATION_KEYS "$(random_secret)" "Generated AQUIFER_REPLICATION_KEYS, which encrypts jobs and transcripts in Valkey."
 elif has_secret AQUIFER_VALKEY_URL; then
 	has_setting AQUIFER_REMOTE_IDEMPOTENCY_ENABLED ||
-		notes+=$'Without AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true in --secrets, a job that is resubmitted in another region runs twice.\n'
+		notes+=$'Without AQUIFER_REMOTE_IDEMPOTENCY_ENABLED=true in --secrets, a job that is resubmitted in another region at once can run twice.\n'
 	has_setting AQUIFER_REPLICATION ||
 		notes+=$'Without AQUIFER_REPLICATION=valkey and AQUIFER_REPLICATION_KEYS in --secrets, jobs are lost with their volume.\n'
 fi
@@ -264,7 +264,7 @@ if [[ -z $config ]]; then
 	echo "Without --config, it has no routes of your own, and every target has the default limits."
 fi
 if ! has_secret AQUIFER_VALKEY_URL; then
-	echo "Without --valkey, the jobs of a lost region wait for it, and a job that is resubmitted in another region runs twice."
+	echo "Without --valkey, the jobs of a lost region wait for it."
 	echo "Without --valkey, a WebSocket session cannot replay its messages while its Machine is dead."
 fi
 if has_secret "$tokens" && ! has_secret 'AQUIFER_ADMIN_TOKENS(_FILE)?'; then

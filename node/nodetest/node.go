@@ -246,6 +246,7 @@ func persistentGauges() map[string]bool {
 		"aquifer_cluster_stale_since_timestamp_seconds": true, "aquifer_gossip_strain": true, "aquifer_gossip_unreadable_members": true,
 		"aquifer_node_info": true, "aquifer_wal_last_sync_seconds": true, "aquifer_flow_rate_rps": true, "aquifer_fairness_jain": true,
 		"aquifer_registry_last_ok_timestamp_seconds": true, "aquifer_backends_needed": true, "aquifer_backend_up": true,
+		"aquifer_region_keys": true, "aquifer_region_keys_unsent": true,
 	}
 }
 

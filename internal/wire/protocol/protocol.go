@@ -17,6 +17,8 @@ const (
 
 	// Table adds the replicated table and stored operations.
 	Table Version = 1
+	// RegionKeys adds the records of other regions' idempotency keys. It has come in the same release.
+	RegionKeys = Table
 
 	// Current is the version of this release.
 	Current = Table

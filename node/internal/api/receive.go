@@ -56,6 +56,7 @@ func (h *handler) routeBuffered(w http.ResponseWriter, r *http.Request, proxied 
 		return nil, 0
 	}
 	here.Reroutable = proxied && !staysInRegion(s, *body)
+	here.Redirected = redirect.IsHop(*body)
 	return h.routeInRegions(w, r, s, *body, func(ctx context.Context) bool { return local(ctx, here) })
 }
 

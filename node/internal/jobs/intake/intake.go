@@ -116,7 +116,7 @@ type Config struct {
 	// FindOnPeers returns the job that has a request's key on another cluster member, or nil. Its errors are faults, which may
 	// wrap ErrKeyUnknown. The Intake calls done once the job is stored or rejected. FindOnPeers may be nil.
 	FindOnPeers func(ctx context.Context, r *job.Request) (found *Remote, done func(), err error)
-	// FindInRegions returns the job of a key that has moved between regions, or nil. It may be nil.
+	// FindInRegions returns the job that has a request's key in another region, or nil. It may be nil.
 	FindInRegions func(ctx context.Context, r *job.Request) *Remote
 	// Shared reports whether a job goes into the target's shared queue instead of a queue for its tenant. isolate is
 	// Submission.Isolate. If Shared is nil, every tenant has its own queue.
@@ -172,6 +172,8 @@ type Submission struct {
 	DirectOnly bool
 	// Reroutable sets job.Job.Reroutable if the job gets a direct attempt. The caller must then call Void or Keep.
 	Reroutable bool
+	// Redirected means that another region has passed the request on.
+	Redirected bool
 	// Reroute is called if the job gets no direct attempt. If it returns true, the job is rejected with ErrNotDirect. It may be nil.
 	Reroute func() bool
 	// Stored is called right after the job is stored, before it can start. It may be nil.
@@ -246,10 +248,9 @@ func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 	case err != nil && !errors.Is(err, store.ErrNotFound):
 		return Receipt{}, storeFault(err)
 	}
-	if in.FindInRegions != nil { // before the peers, to which the job may be moving
-		if found := in.FindInRegions(ctx, s.Request); found != nil {
-			return in.peerDuplicate(ctx, s.Request, found)
-		}
+	elsewhere := in.findInRegions(ctx, s) // before the peers, to which the job may be moving
+	if elsewhere != nil && elsewhere.SilentRegion == "" {
+		return in.peerDuplicate(ctx, s.Request, elsewhere)
 	}
 	if in.FindOnPeers != nil {
 		found, done, err := in.FindOnPeers(ctx, s.Request)
@@ -262,6 +263,9 @@ func (in *Intake) submit(ctx context.Context, s Submission) (Receipt, error) {
 		case found != nil:
 			return in.peerDuplicate(ctx, s.Request, found)
 		}
+	}
+	if elsewhere != nil {
+		return in.remoteDuplicate(s.Request, elsewhere)
 	}
 	return in.checkAndAccept(ctx, s)
 }

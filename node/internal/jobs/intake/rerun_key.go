@@ -65,10 +65,8 @@ func (in *Intake) tryRerun(ctx context.Context, s Submission) (Receipt, error) {
 		return in.accept(ctx, s)
 	}
 	isLater := func(found *Remote) bool { return found != nil && bytes.Compare(found.ID[:], s.rerun.replaces[:]) > 0 }
-	if in.FindInRegions != nil {
-		if found := in.FindInRegions(ctx, s.Request); isLater(found) {
-			return in.remoteDuplicate(s.Request, found)
-		}
+	if found := in.findInRegions(ctx, s); isLater(found) {
+		return in.remoteDuplicate(s.Request, found)
 	}
 	if in.FindOnPeers != nil {
 		// The lookup skips a silent peer, because a dead node must not block the redrive.

@@ -3,6 +3,7 @@ package intake
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/earlycopy"
@@ -38,6 +39,11 @@ type Remote struct {
 	Gone bool
 	// Cancelled reports that the job is known to be cancelled.
 	Cancelled bool
+	// SilentRegion names the region of an unfinished job if that region cannot confirm it. The job may be lost, so a
+	// repeat is neither acknowledged nor accepted.
+	SilentRegion string
+	// Reroutable reports that SilentRegion may have discarded the job and redirected its request.
+	Reroutable bool
 }
 
 // claims reports whether a job claims its idempotency key. That of an attached job is random.
@@ -119,6 +125,10 @@ func notAdmitted(err error) bool {
 
 // remoteDuplicate returns the receipt of a job that is not in the local store.
 func (in *Intake) remoteDuplicate(q *job.Request, r *Remote) (Receipt, error) {
+	if r.SilentRegion != "" {
+		detail := "job " + r.ID.String() + " has this idempotent_key, and its region " + r.SilentRegion + " does not respond"
+		return Receipt{}, &fault.Error{Kind: fault.Unavailable, Detail: detail, RetryAfter: 5 * time.Second}
+	}
 	if r.Mismatch && in.Strict {
 		return Receipt{}, mismatchFault(q, r.ID)
 	}

@@ -39,3 +39,15 @@ func (in *Intake) peerDuplicate(ctx context.Context, r *job.Request, found *Remo
 	}
 	return in.remoteDuplicate(r, found)
 }
+
+// findInRegions is Config.FindInRegions. A redirected request is no repeat of the job that its origin has discarded.
+func (in *Intake) findInRegions(ctx context.Context, s Submission) *Remote {
+	if in.FindInRegions == nil {
+		return nil
+	}
+	found := in.FindInRegions(ctx, s.Request)
+	if found != nil && found.Reroutable && s.Redirected {
+		return nil
+	}
+	return found
+}

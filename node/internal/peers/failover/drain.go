@@ -50,7 +50,7 @@ func (s *Service) RegionFor(ctx context.Context, q *job.Request) string {
 	if !r.Drained || !slices.Contains(s.nearest(), r.To) || s.drainObstacle(ctx, r, needsOf(q), q.Target()) != "" {
 		return ""
 	}
-	if found, err := s.serveKey(ctx, keyQuery{q.Key(), q.Hashes()}); found != nil || err != nil {
+	if found, err := s.findInRegion(ctx, keyQuery{Key: q.Key(), Hashes: q.Hashes()}); found != nil || err != nil {
 		return ""
 	}
 	return r.To

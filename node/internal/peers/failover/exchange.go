@@ -90,6 +90,7 @@ func (s *Service) serveStatus(_ context.Context, st status) (status, error) {
 
 func (s *Service) receive(st status) {
 	s.mergeRecordsV0130(st)
+	s.RegionKeys.Recheck(st.From.Region) // a node sends its status when it starts, and when its members change
 	s.Records.origins.observe(st, s.Records.all())
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
@@ -26,6 +28,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/regionkeys"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/agenda"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
@@ -84,6 +87,11 @@ type Config struct {
 	PausedOnlyIn func(region, host string) bool
 	// RouteTarget returns the target of a route, or "" if the node lacks it.
 	RouteTarget func(route string) string
+	// Repeated is intake.Config.Repeated.
+	Repeated func(ctx context.Context, r *job.Request, id job.ID) (cancelled, deleted bool)
+	// DiskFull and KeyBudget are Full and Budget of regionkeys.Config.
+	DiskFull  func() bool
+	KeyBudget func() int64
 	// HeldJobs counts the jobs of the store's former node.
 	HeldJobs func() int
 	// Backlog counts the node's unfinished jobs and pending webhooks.
@@ -92,17 +100,20 @@ type Config struct {
 	Transcripts func() (left int, refused bool)
 	LookupIP    func(ctx context.Context, host string) ([]netip.Addr, error)
 	Logger      *slog.Logger
+	Registerer  prometheus.Registerer
 }
 
 // Service is a node's part in the failover between regions. It is safe for concurrent use.
 type Service struct {
 	Config
+	// RegionKeys has the other regions' idempotency keys. The caller runs it, and reports the node's jobs to it.
+	RegionKeys *regionkeys.Service
+
 	startedAt  time.Time
 	giver      *handoff.Giver
 	doubts     chan struct{} // signalled when a handoff has left jobs in doubt
 	answers    expiring[question, answer]
 	localKeys  expiring[job.OrderHash, struct{}] // the order keys that no other region has
-	movedKeys  sync.Map                          // the keylookup.KeyFilter of each region that has received jobs
 	held       heldJobs
 	leaving    heldJobs     // those of HoldForDrain
 	handingOff atomic.Bool  // the region is drained, and its destination accepts jobs
@@ -119,10 +130,13 @@ type Service struct {
 }
 
 // New returns a Service that contacts no node before Run.
-func New(c Config) (s *Service, err error) {
+func New(ctx context.Context, c Config) (s *Service, err error) {
 	s = &Service{
 		Config: c, startedAt: time.Now(), doubts: make(chan struct{}, 1), heardAt: make(map[string]time.Time), statuses: make(map[nodeName]status),
 		unheard: make(map[string]bool), noCopies: make(map[string]bool), waiting: make(map[string]obstacles),
+	}
+	if s.RegionKeys, err = s.newRegionKeys(ctx); err != nil {
+		return nil, err
 	}
 	s.giver, err = s.newGiver()
 	return s, err
@@ -136,7 +150,7 @@ func (s *Service) Routes() []mux.Route {
 		peerRoute(orderPath, s.serveOrder),
 		peerRoute(orderChangesPath, s.serveOrderChanges),
 		peerRoute(keyPath, s.serveKey),
-		peerRoute(keyFilterPath, s.serveKeyFilter),
+		{Pattern: "POST " + regionkeys.Path, Access: mux.Peer, Handler: OnlyPeers(s.RegionKeys.ServeHTTP)},
 		peerRoute(takeoverPath, s.serveTakeover),
 		{Pattern: "POST " + relayPath + "{node}/{path...}", Access: mux.Peer, Handler: OnlyPeers(s.serveHandoff)},
 	}
@@ -151,7 +165,6 @@ func (s *Service) Run(ctx, stopping context.Context) error {
 	defer context.AfterFunc(stopping, cancel)()
 	running.Go(func() { s.exchangeLoop(ctx) })
 	running.Go(func() { s.drainLoop(moving) })
-	running.Go(func() { ctxtime.Every(ctx, repeatInterval, s.fetchMovedKeys) })
 	if s.Copies != nil {
 		running.Go(func() { s.policyLoop(ctx) })
 		running.Go(func() { s.takeoverLoop(moving) })

@@ -13,6 +13,13 @@ import (
 // ExtendIntake makes an intake find the jobs and copies of other regions, and accept none after a drain.
 func (s *Service) ExtendIntake(c *intake.Config) {
 	c.FindInRegions = s.findKey
+	queued := c.Queued
+	c.Queued = func(j *job.Job) {
+		s.RegionKeys.Stored(j)
+		if queued != nil {
+			queued(j)
+		}
+	}
 	check := c.Check
 	c.Check = func(ctx context.Context, q *job.Request) error {
 		// The operator may stop a drained region at any time once it is empty, so it must stay empty.

@@ -1,6 +1,11 @@
 package failover
 
-import "github.com/aquifer-fleet/aquifer/internal/wire/protocol"
+import (
+	"slices"
+
+	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
+	"github.com/aquifer-fleet/aquifer/redirect"
+)
 
 // statusV0130 is the part of a status in which v0.13.0, which has no table, sends and receives the records.
 type statusV0130 struct {
@@ -24,4 +29,10 @@ func (s *Service) mergeRecordsV0130(st status) {
 		r.DroppedFor = 0 // it is the sender's own
 		s.Records.table.Merge(r.versions(region)...)
 	}
+}
+
+// runsV0130 reports whether a responding node of a region sends no records of its idempotency keys.
+func (s *Service) runsV0130(region string) bool {
+	lacks := func(n redirect.Node) bool { return !n.Protocol.Has(protocol.RegionKeys) }
+	return slices.ContainsFunc(s.Router.Responding()[region], lacks)
 }

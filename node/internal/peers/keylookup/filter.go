@@ -80,18 +80,3 @@ func (f *filter) UnmarshalText(text []byte) error {
 	_, err := io.ReadFull(flate.NewReader(base64.NewDecoder(base64.StdEncoding, bytes.NewReader(text))), *f)
 	return err
 }
-
-// KeyFilter is a Bloom filter of idempotency keys, each as its job.KeyHash.Prefix.
-type KeyFilter struct{ Bits filter }
-
-// NewKeyFilter returns an empty filter.
-func NewKeyFilter() KeyFilter { return KeyFilter{newFilter()} }
-
-// Add adds a key.
-func (f KeyFilter) Add(key uint64) { f.Bits.add(tenant(key)) }
-
-// Merge adds the keys of another filter.
-func (f KeyFilter) Merge(other KeyFilter) { f.Bits.merge(other.Bits) }
-
-// MayHave reports whether a key may have been added.
-func (f KeyFilter) MayHave(key uint64) bool { return f.Bits.has(tenant(key)) }

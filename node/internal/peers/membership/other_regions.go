@@ -42,7 +42,7 @@ func RoutingKey(j *job.Job, ownedTarget string) string {
 	if ownedTarget != "" {
 		return targetPrefix + ownedTarget
 	}
-	return cmp.Or(j.Request.RecordOwner, routingKey(j.Request.Key()))
+	return cmp.Or(j.Request.RecordOwner, TenantKey(j.Request.Key()))
 }
 
 // RelayHandoff passes another region's batch on to a member. As in package handoff, 503 means that the member has stored nothing.

@@ -15,8 +15,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// routingKey returns the key that selects a job's owner: the user ID, or the idempotency key if its scope is shared.
-func routingKey(k job.Key) string {
+// TenantKey returns the key that selects a job's owner: the user ID, or the idempotency key if its scope is shared.
+func TenantKey(k job.Key) string {
 	if k.Scope == job.ScopeShared {
 		return cluster.SharedKey(k.Name)
 	}
@@ -51,7 +51,7 @@ func (c *Cluster) OwnerOfJob(ctx context.Context, j *job.Job, skip []string) (st
 // ToOwner forwards a new job to its owner and returns the response status, or 0 if this node is the owner. It copies body,
 // because the transport may still be sending the body after the handler has returned.
 func (c *Cluster) ToOwner(w http.ResponseWriter, r *http.Request, q *job.Request, body []byte) int {
-	call := cluster.Call{Key: routingKey(q.Key()), Body: bytes.Clone(body), Header: cluster.Carried(r.Header)}
+	call := cluster.Call{Key: TenantKey(q.Key()), Body: bytes.Clone(body), Header: cluster.Carried(r.Header)}
 	call.Decline = c.cfg.PassesOn(r.Context(), q)
 	if path.Base(r.URL.Path) == "proxy" {
 		call.ExtraWait = c.cfg.RedirectWait
@@ -90,7 +90,7 @@ func (c *Cluster) ToKeyHolder(w http.ResponseWriter, r *http.Request, key job.Ke
 	if cluster.Forwarded(r.Context()) {
 		return 0 // a request makes only one hop, so skip the owner lookup
 	}
-	route := routingKey(key)
+	route := TenantKey(key)
 	owner, _ := c.owners.Of(r.Context(), route, nil) // after an error, no member is preferred
 	isOwner := func(member string) bool { return member == owner.ID }
 	isNonHolder := c.cfg.NonHolders(key)

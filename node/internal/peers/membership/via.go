@@ -36,7 +36,7 @@ func (c *Cluster) ViaSlot(w http.ResponseWriter, r *http.Request, q *job.Request
 
 func (c *Cluster) ownerCall(r *http.Request, q *job.Request, wait time.Duration) cluster.Call {
 	call := viaCall(r, q, wait)
-	call.Key = cmp.Or(c.routeKey(q.Route), routingKey(q.Key()))
+	call.Key = cmp.Or(c.routeKey(q.Route), TenantKey(q.Key()))
 	call.AnyMember = c.cfg.OwnedTarget(q.Route) != "" // also while placed by user, because the nodes do not switch at one moment
 	switch {
 	case c.cfg.Draining():
