@@ -130,9 +130,9 @@ func (t *forwarding) ask(m Member, decide bool) (*peerResponse, error) {
 	resp, err := t.send(m, hop)
 	// The member may have closed an idle connection just as it was reused. Resending to the same member is safe, because the
 	// member deduplicates by idempotency key.
-	if decide && t.call.hasKey() && errors.Is(err, errConnClosed) {
+	if decide && t.call.hasKey() && errors.Is(err, ErrConnClosed) {
 		if resp, err = t.send(m, hop); errors.Is(err, errUnsent) || errors.Is(err, errNoSocket) {
-			err = fmt.Errorf("%w; retry failed: %v", errConnClosed, err) //nolint:errorlint // must not match errUnsent
+			err = fmt.Errorf("%w; retry failed: %v", ErrConnClosed, err) //nolint:errorlint // must not match errUnsent
 		}
 	}
 	return resp, err
@@ -203,7 +203,7 @@ func (t *forwarding) failed(m Member, err error) int {
 	default:
 		t.f.metrics.unanswered.Inc()
 		t.f.warn(t.r, "member did not respond", m, err)
-		if errors.Is(err, errConnClosed) {
+		if errors.Is(err, ErrConnClosed) {
 			t.pruneIfDead(m)
 		}
 		if errors.Is(err, liveness.ErrSilent) {
@@ -222,7 +222,7 @@ func (t *forwarding) failed(m Member, err error) int {
 // resendsAfter counts a request that a silent or dead member may have read, and reports whether it can go to another. A repeatable
 // one can, unless it has been repeated already.
 func (t *forwarding) resendsAfter(err error) bool {
-	memberFailed := errors.Is(err, liveness.ErrSilent) || errors.Is(err, errConnClosed)
+	memberFailed := errors.Is(err, liveness.ErrSilent) || errors.Is(err, ErrConnClosed)
 	if !memberFailed || !t.repeatable() {
 		return false
 	}

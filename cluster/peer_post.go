@@ -67,20 +67,29 @@ func (f *Forwarder) exchange(ctx context.Context, id, method, path string, c Cal
 }
 
 // PostTo is Post for a node that may be missing from the roster. m needs an ID and an address.
-func (f *Forwarder) PostTo(ctx context.Context, m Member, path string, body []byte) ([]byte, error) {
+func (f *Forwarder) PostTo(ctx context.Context, m Member, path string, body []byte) (response []byte, _ error) {
+	err := f.StreamTo(ctx, m, path, body, func(r io.Reader) (err error) {
+		response, err = io.ReadAll(io.LimitReader(r, maxPostResponseBytes))
+		return err
+	})
+	return response, err
+}
+
+// StreamTo is PostTo, but passes a response of any length to read.
+func (f *Forwarder) StreamTo(ctx context.Context, m Member, path string, body []byte, read func(io.Reader) error) error {
 	resp, err := f.request(ctx, m, http.MethodPost, path, jsonCall(body))
 	if f.Owners.foreign.observe(m.ID, err) {
-		return nil, errWrongSecret // also once it has stopped, because it leaves no share to take
+		return errWrongSecret // also once it has stopped, because it leaves no share to take
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer resp.discard()
 	switch resp.StatusCode {
 	case http.StatusOK:
-		return io.ReadAll(io.LimitReader(resp.Body, maxPostResponseBytes))
+		return read(resp.Body)
 	case http.StatusNotFound:
-		return nil, fmt.Errorf("status %d: %w", resp.StatusCode, errors.ErrUnsupported)
+		return fmt.Errorf("status %d: %w", resp.StatusCode, errors.ErrUnsupported)
 	}
-	return nil, fmt.Errorf("status %d", resp.StatusCode)
+	return fmt.Errorf("status %d", resp.StatusCode)
 }

@@ -41,7 +41,7 @@ func (f *Forwarder) probe(ctx context.Context) {
 			case err == nil:
 				f.Owners.Heard(m.ID)
 				f.Logger.InfoContext(ctx, "member recovered", "member", m.ID)
-			case errors.Is(err, errConnClosed), errors.Is(err, errProxy): // a client's request could not fail over from these
+			case errors.Is(err, ErrConnClosed), errors.Is(err, errProxy): // a client's request could not fail over from these
 				f.Owners.pruned.extend(m.ID)
 			}
 		})
@@ -66,7 +66,7 @@ const resetsUntilDead = 3
 // place. It is errNoResponse after a timeout, because a slow member may still accept jobs and must keep its tenants.
 func (f *Forwarder) confirm(ctx context.Context, m Member) error {
 	err := f.ready(ctx, m)
-	for resets := 1; resets < resetsUntilDead && errors.Is(err, errConnClosed); resets++ {
+	for resets := 1; resets < resetsUntilDead && errors.Is(err, ErrConnClosed); resets++ {
 		err = f.ready(ctx, m)
 	}
 	switch {
@@ -77,7 +77,7 @@ func (f *Forwarder) confirm(ctx context.Context, m Member) error {
 		return nil
 	case errors.Is(err, liveness.ErrSilent):
 		return fmt.Errorf("%w: %w", errUnsent, liveness.ErrSilent) // only the probe was sent
-	case errors.Is(err, errUnsent), errors.Is(err, errNoSocket), errors.Is(err, errNoResponse) && !errors.Is(err, errConnClosed):
+	case errors.Is(err, errUnsent), errors.Is(err, errNoSocket), errors.Is(err, errNoResponse) && !errors.Is(err, ErrConnClosed):
 		return err
 	default:
 		return fmt.Errorf("%w: %v", errUnsent, err) //nolint:errorlint // only the probe was sent

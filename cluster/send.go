@@ -23,8 +23,8 @@ var (
 	errNoSocket = errors.New("this node cannot open a connection")
 	// errNoResponse means that the member did not respond but may have read the request.
 	errNoResponse = errors.New("the member did not respond")
-	// errConnClosed is an errNoResponse in which the connection closed.
-	errConnClosed = fmt.Errorf("%w: connection closed", errNoResponse)
+	// ErrConnClosed means that the connection closed before a member had responded. It may have got the request.
+	ErrConnClosed = fmt.Errorf("%w: connection closed", errNoResponse)
 	// errSignatureRejected means that the member rejects this node's signature.
 	errSignatureRejected = errors.New("the member rejects this node's signature")
 	// errWrongNode is an errSignatureRejected in which the secret is right, but the member's address leads to another node,
@@ -115,7 +115,7 @@ func (f *Forwarder) roundTrip(ctx context.Context, r *http.Request, m Member, c 
 	return f.Transport.RoundTrip(req)
 }
 
-// classify wraps a transport error in errNoSocket, errUnsent, errNoResponse or errConnClosed.
+// classify wraps a transport error in errNoSocket, errUnsent, errNoResponse or ErrConnClosed.
 func (f *Forwarder) classify(ctx context.Context, a *attempt, err error) error {
 	unsent := a.traced && !a.connected.Load() || !a.traced && f.Unsent(err)
 	switch {
@@ -128,7 +128,7 @@ func (f *Forwarder) classify(ctx context.Context, a *attempt, err error) error {
 	case ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", errNoResponse, context.Cause(ctx))
 	default:
-		return fmt.Errorf("%w: %w", errConnClosed, err)
+		return fmt.Errorf("%w: %w", ErrConnClosed, err)
 	}
 }
 

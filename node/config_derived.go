@@ -34,6 +34,12 @@ func (c *Config) nodeTag() job.NodeTag { return job.TagOf(c.memberID()) }
 // otherwise any client could inject jobs as a peer.
 func (c *Config) handsOff() bool { return c.Cluster.Enabled && len(c.Cluster.PeerSecret) > 0 }
 
+// copiesToHolder reports whether the node keeps its copies on another member. A control plane that places tenants also
+// decides what becomes of a dead node's work.
+func (c *Config) copiesToHolder() bool {
+	return c.Replication.Mode == "auto" && c.handsOff() && !c.placedByControlPlane()
+}
+
 // movesBetweenRegions reports whether jobs can move to and from other regions. Like a handoff, that needs a peer secret.
 func (c *Config) movesBetweenRegions() bool {
 	return c.Regions.enabled() && len(c.Cluster.PeerSecret) > 0

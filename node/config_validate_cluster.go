@@ -58,6 +58,9 @@ func (c *Config) checkCluster(r *settings.Report) {
 func (c *Config) unmetCondition(s settings.Setting) string {
 	switch needed := s.Tag.Get("provider"); {
 	case s.Name == "AQUIFER_REPLICATION_KEYS" && c.transcriptsInValkey():
+	case s.Name == "AQUIFER_TAKEOVER_SECONDS" && c.copiesToHolder():
+	case s.Name == "AQUIFER_TAKEOVER_SECONDS" && !c.Replication.inValkey():
+		return "the node keeps copies: see AQUIFER_REPLICATION"
 	case s.Section == "Replication" && s.Name != "AQUIFER_REPLICATION" && !c.Replication.inValkey():
 		return "AQUIFER_REPLICATION is valkey"
 	case s.Section != "Cluster", s.Name == "AQUIFER_CLUSTER_ENABLED", s.Name == "FLY_REGION":

@@ -46,7 +46,7 @@ func (d jobDeleter) updateValkey(ctx context.Context, keys map[job.ID]job.Key) e
 	if r := d.storage.replicator; r != nil {
 		ids := slices.Collect(maps.Keys(keys))
 		if r.Changed(ctx, ids); !r.ConfirmOutcomes(ctx, ids) {
-			return fault.New(fault.Unavailable, "the copies of jobs cannot be deleted from Valkey now")
+			return fault.New(fault.Unavailable, "the copies of jobs cannot be deleted from Valkey or the node's holder now")
 		}
 	}
 	if d.storage.shared != nil {
@@ -56,3 +56,11 @@ func (d jobDeleter) updateValkey(ctx context.Context, keys map[job.ID]job.Key) e
 	}
 	return nil
 }
+
+// syncedKeys implements fleetjobs.KeptKeys.
+type syncedKeys struct {
+	store.KeyKeeper
+	jobs store.Store
+}
+
+func (k syncedKeys) Sync(ctx context.Context) error { return k.jobs.Sync(ctx) }

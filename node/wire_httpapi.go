@@ -74,7 +74,9 @@ func (w *apiWiring) build(context.Context) error {
 	if local, ok := w.storage.local.(store.Deleter); ok {
 		c.Delete = jobDeleter{local, w.storage, w.jobs}.delete
 	}
-	c.KeptKeys, _ = w.storage.local.(fleetjobs.KeptKeys)
+	if w.storage.keptKeys != nil {
+		c.KeptKeys = syncedKeys{w.storage.keptKeys, w.storage.local}
+	}
 	if w.storage.replicator != nil {
 		c.AbsentWithCopies = w.storage.replicator.Group().Absent
 	}

@@ -53,6 +53,9 @@ func (w *intakeWiring) addCredentialRemoval() {
 			Store: s, MinAge: defaultCompletedTTL, Remove: routing.RemoveCredentials, Scheduler: w.jobs.scheduler,
 			Logger: w.deps.Logger,
 		}
+		if w.storage.holders != nil { // a copy in Valkey has expired by then
+			c.Changed = w.storage.replicator.MarkChanged
+		}
 		w.register(feature{Name: "credential removal", Run: c.Run})
 	}
 }

@@ -190,8 +190,8 @@ func (w *jobWiring) build(context.Context) error {
 	}
 	w.scheduler = agenda.New(agenda.Config{
 		Store: w.storage.store, Calls: w.queue, Deliveries: w.webhooks, Delayed: w.delayed, Reserve: w.queue.Reserve, Sweep: sweepInterval,
-		Logger: w.deps.Logger,
-		Fail:   func(ctx context.Context, s job.Snapshot) error { return w.completion.Expire(ctx, s, w.cfg.FailedTTL()) },
+		Logger: w.deps.Logger, Overdue: w.storage.overdue(),
+		Fail: func(ctx context.Context, s job.Snapshot) error { return w.completion.Expire(ctx, s, w.cfg.FailedTTL()) },
 	})
 	w.canceller = &cancellation.Canceller{
 		Store: w.storage.store, Worker: w.runner.Worker, Scheduler: w.scheduler, Holds: w.holds, Attempts: w.transport.attempts,
@@ -311,6 +311,7 @@ func (w *jobWiring) newJobRunner() *runner.Jobs {
 		Timeout: w.limits.policy.TargetTimeout, DirectTimeout: w.cfg.Proxy.DirectTimeout(), Logger: w.deps.Logger, Registerer: w.deps.Registry,
 		Confine: w.models.confine, Revoked: w.models.isRevoked, SendLimit: w.transport.sendLimit,
 		Policy: worker.Policy{
+			Overdue:    w.storage.overdue(),
 			BackoffMax: w.cfg.RetryMaxBackoff(), RetryAfterMax: w.cfg.RetryAfterMax(), QueuedTTL: w.cfg.QueuedTTL(),
 			CompletedTTL: w.cfg.CompletedTTL(), FailedTTL: w.cfg.FailedTTL(), ResultMaxBytes: int(otherBytes),
 		},

@@ -18,7 +18,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keyorder"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/rebalance"
-	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -70,7 +69,7 @@ func (w *peerWiring) build(ctx context.Context) error {
 	w.finished.Store = w.storage.local
 	w.jobs.runner.Worker.Mover, w.jobs.hookRunner.Deliverer.Mover = w, w
 	w.jobs.hookRunner.Suspends = func(e job.Entry) bool {
-		return w.mayBeInOtherRegion(w.transport.deliveries, w.jobs.webhooks, e.Lane, e.ID)
+		return w.mayBeElsewhere(w.transport.deliveries, w.jobs.webhooks, e.Lane, e.ID)
 	}
 	steps := []func(context.Context) error{
 		w.addRegions, w.addTombstones, w.addCluster, w.addTaker, w.addOperations, w.loadCensus, w.addInheritance,
@@ -153,7 +152,7 @@ func (w *peerWiring) addInheritance(ctx context.Context) error {
 	taker.Room = func(int64) error { return w.checkDraining() }
 	c := inheritance.Config{
 		Self: inheritance.Node{ID: w.cfg.memberID()}, Store: local, Cluster: w.cluster, Duplicates: w.duplicates, Copies: w.storage.replicator,
-		Census: &w.census, Taker: &taker, Recovery: w.storage.recovery, Logger: w.deps.Logger,
+		InValkey: w.storage.valkey != nil, Census: &w.census, Taker: &taker, Recovery: w.storage.recovery, Logger: w.deps.Logger,
 		Interrupted: w.telemetry.calls.Interrupted,
 	}
 	if w.cluster != nil {
@@ -207,9 +206,6 @@ func (w *peerWiring) addOrderPeers() {
 		return
 	}
 	w.keys.Ordered, w.keys.Changes = w.jobs.order.Part, w.jobs.order.Changes
-	if w.storage.replicator != nil {
-		w.keys.Copies = w.storage.replicator
-	}
 	w.register(feature{Name: "order key lookup", Stop: w.retireOrderKeys})
 }
 
@@ -228,29 +224,6 @@ func (w *peerWiring) retireOrderKeys(deadline time.Time) error {
 func (w *peerWiring) takeOver(ctx context.Context, work []store.Handed, bytes int64) ([]handoff.Verdict, error) {
 	w.jobs.absences.TookOver(seconds(w.cfg.Replication.TakeoverSeconds), time.Now())
 	return w.taker.Take(ctx, work, bytes)
-}
-
-// startReplication drops the jobs that other nodes have taken over, so that recovery does not queue them.
-func (w *peerWiring) startReplication(ctx context.Context) error {
-	if w.storage.replicator == nil {
-		return nil
-	}
-	node := replication.Node{
-		Take: w.takeOver, Room: w.taker.Room, Release: w.taker.Lines.Release, Left: w.taker.Lines.Left,
-		Withdraw: w.withdraw, Scheduler: w.jobs.scheduler, Draining: w.draining.Load,
-		Interrupted: w.telemetry.calls.Interrupted, Imported: w.jobArrived,
-	}
-	if w.storage.valkey != nil {
-		node.Restore = w.operations.Restore
-	}
-	if w.cluster != nil {
-		node.Owner, node.Peers, node.Announce = w.cluster.OwnerOfJob, w.cluster, w.keys.Announce
-		node.Census = &w.census
-	}
-	if w.tombstones != nil {
-		node.Deleted = w.tombstones.Deleted
-	}
-	return w.storage.replicator.Start(ctx, node)
 }
 
 // withdraw keeps a waiting job or webhook delivery from starting. It returns false if it is too late.

@@ -37,8 +37,12 @@ func (w *peerWiring) loadCensus(ctx context.Context) error {
 		t.Cluster = w.cluster
 	}
 	t.FoundNoCopies = func() bool { return w.storage.replicator == nil }
-	if r := w.storage.replicator; r != nil {
-		t.TakenOver = func(e census.Entry) bool { return r.TakenOver(e.ID) && !r.LostSince(e.At) }
+	if r := w.storage.valkey; r != nil {
+		t.TakenOver = func(e census.Entry) bool { return !e.AtHolder && r.TakenOver(e.ID) && !r.LostSince(e.At) }
+	}
+	if h := w.storage.holders; h != nil {
+		t.FoundNoCopies = h.FoundNoCopies
+		t.TakenOver = func(e census.Entry) bool { return e.AtHolder && h.Replicator().TakenOver(e.ID) }
 	}
 	awaited, err := t.Load(ctx)
 	if err != nil {
@@ -97,7 +101,8 @@ func (w *peerWiring) addCensus(ctx context.Context) error {
 	var self atomic.Pointer[census.Entry]
 	self.Store(&census.Entry{
 		ID: t.ID, Region: t.Region, Address: w.cfg.Cluster.self().Address, StartedAt: time.Now().UnixMilli(), Unreplicated: w.storage.replicator == nil,
-		Protocol: protocol.Current, Store: storeID, CopiesTranscripts: w.sockets.copies != nil,
+		Protocol: protocol.Current, Store: storeID, AtHolder: w.storage.holders != nil,
+		CopiesTranscripts: w.sockets.copies != nil,
 	})
 	t.Self = func() census.Entry {
 		e := *self.Load()

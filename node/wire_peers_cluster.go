@@ -104,6 +104,12 @@ func (w *peerWiring) addCluster(ctx context.Context) error {
 		InValkey: w.findInValkey,
 	})
 	w.keys.Index, _ = w.storage.local.(keylookup.Index)
+	if w.storage.replicator != nil {
+		w.keys.Copies = w.storage.replicator
+	}
+	if w.storage.holders != nil {
+		w.keys.Holders = w.storage.holders
+	}
 	w.addMembership()
 	w.reloads.addDriftMonitor(w.cluster)
 	w.addDuplicateCheck()

@@ -133,7 +133,7 @@ func (w *peerWiring) addDuplicateCheck() {
 		c.Reaches = w.transport.reach.Reaches
 	}
 	w.duplicates = duplicates.New(c)
-	w.jobs.runner.Worker.Duplicates = w.duplicates
+	w.jobs.runner.Worker.Duplicates = w
 	f := feature{
 		Name: "duplicate check", Run: w.duplicates.Run, Configure: func(c *api.Config) { c.Cancel = w.duplicates.Cancel },
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/hop"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
@@ -175,10 +176,15 @@ func (w *peerWiring) addFailover(ctx context.Context) (err error) {
 	if !w.cfg.movesBetweenRegions() {
 		return nil
 	}
+	var group replication.Group
+	if w.storage.replicator != nil {
+		group = w.storage.replicator.Group()
+	}
 	w.failover, err = failover.New(ctx, failover.Config{
 		Region: w.cfg.Regions.Self, NodeID: w.cfg.memberID(), Mode: w.cfg.Regions.Failover, Takeover: seconds(w.cfg.Replication.TakeoverSeconds),
 		QueuedTTL: w.cfg.QueuedTTL(), KeyTTL: w.cfg.keyRetention(), CompletedTTL: w.cfg.CompletedTTL(), SharedKeys: w.cfg.claimsKeys(),
-		Records: w.regionMoves, Router: w.regions, Store: w.storage.store, Copies: w.storage.valkey, Cluster: w.cluster, Keys: w.keys,
+		Records: w.regionMoves, Router: w.regions, Store: w.storage.store, Copies: w.storage.valkey,
+		Group: group, Cluster: w.cluster, Keys: w.keys,
 		Order: w.jobs.order, Census: &w.census, Backlog: w.jobs.backlog, MemberProtocol: w.memberProtocol,
 		Taker: w.taker, Holds: w.jobs.holds, Scheduler: w.jobs.scheduler,
 		Unreachable: &reach.Mover{Monitor: w.transport.regionReach, Queues: w.jobs.queueViews}, HasClient: w.jobs.clients.HasWaiter,
@@ -209,7 +215,6 @@ func (w *peerWiring) addFailover(ctx context.Context) (err error) {
 	if w.duplicates == nil {
 		w.addDuplicateCheck()
 	}
-	w.jobs.runner.Worker.Duplicates = w
 	// The shutdown's own handoff must find the queues at rest.
 	stopping, stop := context.WithCancel(context.Background())
 	w.register(feature{
@@ -295,10 +300,18 @@ func (w *peerWiring) mayBeInOtherRegion(ctx context.Context, q *queue.Queue, lan
 	return w.failover != nil && (w.storage.valkey != nil && w.failover.Hold(ctx, q, lane, id) || w.failover.HoldForDrain(ctx, q, lane, id))
 }
 
+// mayBeElsewhere is mayBeInOtherRegion, but also suspends what the node's holder may have taken over.
+func (w *peerWiring) mayBeElsewhere(ctx context.Context, q *queue.Queue, lane job.Lane, id job.ID) bool {
+	if h := w.storage.holders; h != nil && h.Hold(ctx, q, lane, id) {
+		return true
+	}
+	return w.mayBeInOtherRegion(ctx, q, lane, id)
+}
+
 // MayStart keeps a job from starting while a peer or another region may run it.
 func (w *peerWiring) MayStart(ctx context.Context, s job.Snapshot) bool {
 	if !w.duplicates.MayStart(ctx, s) {
 		return false
 	}
-	return !w.mayBeInOtherRegion(ctx, w.jobs.queue, s.Job.Lane(), s.Job.ID)
+	return !w.mayBeElsewhere(ctx, w.jobs.queue, s.Job.Lane(), s.Job.ID)
 }

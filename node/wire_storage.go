@@ -38,10 +38,11 @@ type storageParts struct {
 	// store is what the parts read and write. local is the same without replication, and has all optional interfaces.
 	store, local store.Store
 	pairs        store.KeyValues         // local, or nil if it keeps only jobs
+	keptKeys     store.KeyKeeper         // nil if the store keeps none; its changes reach the copies
 	replicator   *replication.Replicator // nil without replication
 	valkey       *replication.Valkey     // the same, if the copies are in Valkey
 	superseded   context.Context         // ends when another process has started with this node's ID
-	holders      holder.Roster           // nil unless the copies are on a peer
+	holders      *holder.Service         // nil unless the copies are on a peer
 	recovery     recovery.Policy
 	history      job.History         // zero unless the store can make room
 	shared       *idempotency.Shared // nil without a shared idempotency store
@@ -99,7 +100,9 @@ func (w *storageWiring) build(ctx context.Context) (err error) {
 		return err
 	}
 	w.addBackup()
-	w.addGate()
+	w.keptKeys, _ = w.local.(store.KeyKeeper)
+	history := w.newHistory()
+	w.addGate(history)
 	w.recovery = recovery.Policy{FailedTTL: w.cfg.FailedTTL(), History: w.history, Delivery: w.delivery}
 	w.addBodyFiles()
 	w.results = &resultbody.Source{
@@ -107,6 +110,9 @@ func (w *storageWiring) build(ctx context.Context) (err error) {
 	}
 	if err := w.addReplication(); err != nil {
 		return err
+	}
+	if history != nil {
+		history.Keys = w.keptKeys
 	}
 	w.addDiskWatch()
 	w.addRetention()
@@ -130,8 +136,7 @@ func (w *storageWiring) addTokenRecord(ctx context.Context) error {
 }
 
 // addGate adds the limits on memory and disk space, and the guard that keeps results within them.
-func (w *storageWiring) addGate() {
-	history := w.newHistory()
+func (w *storageWiring) addGate(history *retention.History) {
 	sampler := admit.NewSampler(admit.Sources{
 		History: func() int64 { return history.Bytes() + w.spareBytes() },
 		Memory:  func() int64 { return admit.NeededMemory() + w.usage().Memory },
@@ -169,7 +174,6 @@ func (w *storageWiring) newHistory() (history *retention.History) {
 			Store: s, MinAge: defaultCompletedTTL, MaxCompleted: retention.MaxCompleted, Self: w.cfg.nodeTag(),
 			Logger: w.deps.Logger,
 		}
-		history.Keys, _ = w.local.(store.KeyKeeper)
 	}
 	w.gauge("aquifer_history_jobs", "Finished jobs that are kept beyond their minimum retention.",
 		func() float64 { return float64(history.Jobs()) })

@@ -21,7 +21,7 @@ func TestFreePagesOfAStoreCountAsRoom(t *testing.T) {
 		env:          &env{cfg: DefaultConfig(), deps: Deps{FS: disk, Registry: prometheus.NewRegistry()}},
 		storageParts: &storageParts{local: emptiedStore{}, store: emptiedStore{}},
 	}
-	w.addGate()
+	w.addGate(nil)
 	if v := w.gate.View(); v.DBMaxBytes != 100<<20 || w.gate.DiskIsFull() {
 		t.Errorf("the limit is %d bytes, and the disk is full: %v", v.DBMaxBytes, w.gate.DiskIsFull())
 	}

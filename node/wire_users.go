@@ -9,7 +9,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/erasure"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // userWiring builds the deletion of users. No other subject uses it.
@@ -30,7 +29,7 @@ func (w *userWiring) build(context.Context) error {
 		Jobs: w.jobs.records, Control: w.intake.webhooks, Mute: w.jobs.completion.Mute, Batches: w.batches.service,
 		Sessions: w.sockets.sessions, Usage: w.telemetry.ledger,
 	}
-	local.KeptKeys, _ = w.storage.local.(store.KeyKeeper)
+	local.KeptKeys = w.storage.keptKeys
 	if w.storage.valkey != nil {
 		local.UsageCopies = w.storage.valkey
 	}

@@ -31,7 +31,7 @@ func (c *takeoverCommand) Run(p *process, node *client.Client) error {
 	case t.Move != nil:
 		_, err = fmt.Fprintf(p.stdout, "%s took over %d jobs of %s\n", printable(t.Move.To), t.Jobs, printable(t.Node))
 		if t.Move.Uncopied > 0 {
-			fmt.Fprintf(p.stderr, "It also held %s without a copy in Valkey, which no other node can run.\n", plural(t.Move.Uncopied, "job"))
+			fmt.Fprintf(p.stderr, "It also held %s without a copy, which no other node can run.\n", plural(t.Move.Uncopied, "job"))
 		}
 	default:
 		_, err = fmt.Fprintf(p.stdout, "took over %d jobs of %s\n", t.Jobs, printable(t.Node))
@@ -58,9 +58,9 @@ func (*takeoverCommand) examples() string {
   aquifer cluster takeover node-b
   aquifer cluster takeover --region ams
 
-With AQUIFER_REPLICATION, the other nodes take over a dead node's jobs after AQUIFER_TAKEOVER_SECONDS.
-This command does it now. Send it to any running node. It fails if the named node still renews its
-lease. The exit code is 4 if Valkey has no copies of that node or replication is off.
+The other nodes take over a dead node's jobs after AQUIFER_TAKEOVER_SECONDS, unless it may only be
+cut off. This command does it now. Send it to any running node. It fails if the named node still
+renews its lease. The exit code is 4 if that node has no copies or replication is off.
 
 The jobs of a lost region move to the region of the node that gets the command. The exit code is 1
 if some of them cannot move.

@@ -127,7 +127,7 @@ func TestClusterFilterFailsWithoutANode(t *testing.T) {
 }
 
 func TestTakeoverMentionsOnlyUncopiedJobsThatExist(t *testing.T) {
-	for uncopied, want := range map[string]string{"0": "", "2": "It also held 2 jobs without a copy in Valkey, which no other node can run.\n"} {
+	for uncopied, want := range map[string]string{"0": "", "2": "It also held 2 jobs without a copy, which no other node can run.\n"} {
 		h := answer(200, `{"region": "ams", "to": "ord", "jobs": 5, "done": true, "uncopied": `+uncopied+`}`)
 		if got := against(t, h, "", "cluster", "takeover", "--region", "ams"); got.code != exitDone || got.stderr != want {
 			t.Errorf("got %+v, want %q", got, want)

@@ -152,8 +152,15 @@ func (s nodeStatus) format(base string) string {
 		}
 	}
 	if r := s.Health.Replication; r != nil {
+		state := printable(r.State)
+		if r.Holder != "" {
+			state += " at " + printable(r.Holder)
+		}
 		row("copies", "%s, %s without a copy, %d to adopt, %d unreadable",
-			printable(r.State), plural(r.JobsWithoutCopy, "job"), r.JobsToAdopt, r.UnreadableCopies)
+			state, plural(r.JobsWithoutCopy, "job"), r.JobsToAdopt, r.UnreadableCopies)
+		if r.Fenced {
+			row("fenced", "the node holds back its copied jobs; aquifer fleet says why")
+		}
 	}
 	for _, r := range s.Routes {
 		row("route", "%s/via/%s to %s", base, printable(r.Name), formatRouteTarget(r))

@@ -6,9 +6,9 @@ import (
 	"net/url"
 )
 
-// Replication is the state of the copies that a node keeps in Valkey.
+// Replication is the state of the copies that a node keeps on another member or in Valkey.
 type Replication struct {
-	// State is ok while new jobs get a copy. Otherwise it is unavailable, full, replicas_behind, evicting, unverified or superseded.
+	// State is ok while new jobs get a copy. Otherwise it is unavailable, no_holder, full, replicas_behind, evicting, unverified or superseded.
 	State     string `json:"state"`
 	Encrypted bool   `json:"encrypted"`
 	// JobsWithoutCopy counts the unfinished jobs and pending webhooks that exist only on the node's disk.
@@ -16,6 +16,11 @@ type Replication struct {
 	// JobsToAdopt counts the copies that the node has yet to restore, and UnreadableCopies those that it cannot decrypt or decode.
 	JobsToAdopt      int `json:"jobs_to_adopt"`
 	UnreadableCopies int `json:"unreadable_copies"`
+	// Holder is the member that has the node's copies, and Wards lists those whose copies the node has. Fenced means
+	// that the node holds back its copied jobs. All are zero with Valkey.
+	Holder string   `json:"holder,omitzero"`
+	Wards  []string `json:"wards,omitzero"`
+	Fenced bool     `json:"fenced,omitzero"`
 }
 
 // Takeover is the result of Client.TakeOver.

@@ -237,6 +237,7 @@ func (n *Node) WaitIdle() {
 func persistentGauges() map[string]bool {
 	return map[string]bool{
 		"aquifer_websocket_transcript_copies": true, "aquifer_websocket_transcripts_without_copy": true,
+		"aquifer_replication_held_copies": true, "aquifer_replication_held_bytes": true, "aquifer_replication_fenced": true,
 		"aquifer_history_jobs": true, "aquifer_history_bytes": true,
 		"aquifer_store_bytes": true, "aquifer_wal_sync_lag_seconds": true, "aquifer_store_disk_full": true, "aquifer_admission_disk_full": true,
 		"aquifer_target_rps": true, "aquifer_target_rps_configured": true,
@@ -256,7 +257,7 @@ func backlogGauges() map[string]bool {
 		"aquifer_queue_backlog": true, "aquifer_queue_waiting": true, "aquifer_queue_targets": true,
 		"aquifer_queue_lanes": true, "aquifer_queue_held_bytes": true, "aquifer_delayed_jobs": true,
 		"aquifer_target_backlog": true, "aquifer_tenant_backlog": true, "aquifer_handoff_jobs_in_doubt": true,
-		"aquifer_backlog_jobs": true, "aquifer_active_queues": true,
+		"aquifer_backlog_jobs": true, "aquifer_replication_jobs_without_copy": true, "aquifer_active_queues": true,
 		"aquifer_target_down_since_timestamp_seconds": true, "aquifer_target_held_until_timestamp_seconds": true,
 	}
 }

@@ -20,6 +20,15 @@ type KeyKeeper interface {
 	FreeKeys(ctx context.Context, ids []job.ID, match func(KeptKey) bool) ([]job.ID, error)
 }
 
+// KeyMover is an optional interface of a KeyKeeper. Without it, the kept keys are lost with the store's disk.
+type KeyMover interface {
+	// KeptKey returns the kept key of a job, or ErrNotFound. Its time may have ended.
+	KeptKey(ctx context.Context, id job.ID) (KeptKey, error)
+	// ImportKeys adds kept keys from another store. It skips one whose idempotency key is held, or whose job is here.
+	// Their IDs must be distinct.
+	ImportKeys(ctx context.Context, keys []KeptKey) error
+}
+
 // KeptKey is what remains of an evicted job. It holds nothing but hashes of the request.
 type KeptKey struct {
 	ID          job.ID          `cbor:"-"`

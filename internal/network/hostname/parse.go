@@ -3,6 +3,7 @@ package hostname
 import (
 	"errors"
 	"net/netip"
+	"net/url"
 	"strconv"
 	"strings"
 )
@@ -102,4 +103,10 @@ func parsePart(p string) (uint64, bool) {
 	}
 	n, err := strconv.ParseUint(p, base, 64)
 	return n, err == nil
+}
+
+// IsLoopback reports whether a host, which may have a port, names the machine on which it is used. It resolves no name.
+func IsLoopback(hostPort string) bool {
+	addr, name, _ := Parse((&url.URL{Host: hostPort}).Hostname()) // an invalid host is zero
+	return addr.IsLoopback() || addr.IsUnspecified() || strings.HasSuffix("."+name, ".localhost")
 }

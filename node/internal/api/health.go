@@ -84,6 +84,9 @@ func (h *handler) healthWithoutNames(w http.ResponseWriter, _ *http.Request) int
 	if report.Cluster != nil {
 		report.Cluster = new(report.Cluster.WithoutNames())
 	}
+	if report.Replication != nil {
+		report.Replication.Holder, report.Replication.Wards = "", nil
+	}
 	return writeJSON(w, http.StatusOK, struct {
 		Health
 		NamesHidden bool `json:"names_hidden"`

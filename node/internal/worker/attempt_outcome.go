@@ -19,6 +19,16 @@ type Policy struct {
 	CompletedTTL   time.Duration // how long a completed job is kept
 	FailedTTL      time.Duration // how long a failed job is kept
 	ResultMaxBytes int           // bytes of a response body that are stored
+	// Overdue replaces job.Job.Expired, unless it is nil.
+	Overdue func(j *job.Job, at time.Time) bool
+}
+
+// overdue reports whether a job has missed its deadline at a time.
+func (p Policy) overdue(j *job.Job, at time.Time) bool {
+	if p.Overdue == nil {
+		return j.Expired(at)
+	}
+	return p.Overdue(j, at)
 }
 
 func (p Policy) retries() retry.Policy {
@@ -79,7 +89,7 @@ func (p Policy) retryOrFail(d decision, s job.Snapshot, out dispatch.Outcome, wa
 		wait = 0
 	}
 	d.retryAt = d.now.Add(wait)
-	if s.Job.Expired(d.retryAt) || p.exceedsTurn(s, d.retryAt) {
+	if p.overdue(s.Job, d.retryAt) || p.exceedsTurn(s, d.retryAt) {
 		d.reason = job.ReasonRetryWindow + ": " + d.reason
 		return p.failed(d, out)
 	}

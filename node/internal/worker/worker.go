@@ -153,7 +153,7 @@ func (w *Worker) process(ctx context.Context, run *jobRun, answer *Answer) queue
 		leave := w.quarantine.enter(run, run.Job.Deadline)
 		defer leave()
 	}
-	if run.Job.Expired(time.Now()) {
+	if w.Policy.overdue(run.Job, time.Now()) {
 		return w.expire(ctx, run)
 	}
 	run.mode = w.chooseMode(run)
@@ -178,7 +178,7 @@ func (w *Worker) awaitsDuplicate(run *jobRun) bool {
 	if w.Duplicates == nil || run.mode != nil || alreadyStarted(run.turn) {
 		return false
 	}
-	return !w.Duplicates.MayStart(run, run.Snapshot) && run.reason() == "" && !run.Job.Expired(time.Now())
+	return !w.Duplicates.MayStart(run, run.Snapshot) && run.reason() == "" && !w.Policy.overdue(run.Job, time.Now())
 }
 
 // beginAndSend is the part of process from the recorded start on.
@@ -201,7 +201,7 @@ func (w *Worker) beginAndSend(ctx context.Context, run *jobRun, answer *Answer) 
 		return w.cancelUnsent(ctx, run, run.reason())
 	case cancelled, w.Revoked != nil && w.Revoked(run.Job):
 		return w.cancelUnsent(ctx, run, job.ReasonCancelled)
-	case run.Job.Expired(time.Now()): // the deadline passed while the store was slow
+	case w.Policy.overdue(run.Job, time.Now()): // the deadline passed while the store was slow
 		return w.expire(ctx, run)
 	case !maySend:
 		return w.requeueUnsent(ctx, run.Job)

@@ -1,9 +1,12 @@
 package pebblestore
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"iter"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -13,7 +16,10 @@ import (
 // An evicted job keeps its entry in the index of idempotency keys, so the key filter covers it, and a later job takes
 // the key by overwriting that entry. A lookup reads the kept key only after it has missed the job.
 
-var _ store.KeyKeeper = (*Store)(nil)
+var (
+	_ store.KeyKeeper = (*Store)(nil)
+	_ store.KeyMover  = (*Store)(nil)
+)
 
 // Evict implements store.KeyKeeper.
 func (s *Store) Evict(ctx context.Context, ids []job.ID) error { return s.deleteEarly(ctx, ids, true) }
@@ -92,4 +98,52 @@ func (s *Store) matchKeptKeys(
 		}
 	}
 	return found, hashes, nil
+}
+
+// KeptKey implements store.KeyMover.
+func (s *Store) KeptKey(ctx context.Context, id job.ID) (store.KeptKey, error) {
+	leave, err := s.beginRead(ctx)
+	if err != nil {
+		return store.KeptKey{}, err
+	}
+	defer leave()
+	return s.keptKey(id)
+}
+
+// ImportKeys implements store.KeyMover.
+func (s *Store) ImportKeys(ctx context.Context, keys []store.KeptKey) error {
+	latest := make(map[job.KeyHash]store.KeptKey)
+	for _, k := range keys {
+		if other := latest[k.Key]; bytes.Compare(k.ID[:], other.ID[:]) > 0 {
+			latest[k.Key] = k
+		}
+	}
+	var ids []job.ID
+	for _, k := range latest {
+		ids = append(ids, k.ID)
+	}
+	return s.transitionMany(ctx, ids, slices.Collect(maps.Keys(latest)), func(c *change) (func(), error) {
+		for _, k := range latest {
+			if err := s.importKey(ctx, c, k); err != nil {
+				return nil, err
+			}
+		}
+		return func() {}, nil
+	})
+}
+
+func (s *Store) importKey(ctx context.Context, c *change, k store.KeptKey) error {
+	entry, err := s.holder(ctx, k.Key)
+	if entry.held || errors.Is(err, store.ErrCorrupt) {
+		return nil
+	}
+	if ignoreNotFound(err) != nil {
+		return err
+	}
+	if _, _, err := s.getJob(k.ID); !errors.Is(err, store.ErrNotFound) {
+		return nil //nolint:nilerr // the job is here, even if it is unreadable
+	}
+	c.set(appendKey(nil, k.Key), slices.Concat(k.ID[:], k.Payload[:]))
+	c.keys = append(c.keys, k.Key)
+	return s.setRecord(c, appendID(nil, kindKeptKey, k.ID), &k, 0)
 }

@@ -1,6 +1,7 @@
 package sqlitestore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -13,7 +14,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store/internal/keyclaim"
 )
 
-var _ store.KeyKeeper = (*Store)(nil)
+var (
+	_ store.KeyKeeper = (*Store)(nil)
+	_ store.KeyMover  = (*Store)(nil)
+)
 
 // createKeptKeys adds the table with the first eviction, so that until then no job pays for a lookup in it. Earlier
 // releases ignore the table.
@@ -58,11 +62,16 @@ func (db *database) keepKey(id job.ID) error {
 	if k == nil {
 		return nil
 	}
+	k.ID = id
+	return db.insertKeptKey(*k)
+}
+
+func (db *database) insertKeptKey(k store.KeptKey) error {
 	encoded, err := cbor.Marshal(k)
 	if err != nil {
 		return err
 	}
-	return db.change(`INSERT OR REPLACE INTO kept_keys VALUES (?, ?, ?)`, id[:], k.Key[:], encoded)
+	return db.change(`INSERT OR REPLACE INTO kept_keys VALUES (?, ?, ?)`, k.ID[:], k.Key[:], encoded)
 }
 
 // keptRow is a row of the table kept_keys.
@@ -132,5 +141,40 @@ func (s *Store) FreeKeys(ctx context.Context, ids []job.ID, match func(store.Kep
 			}
 		}
 		return freed, nil
+	})
+}
+
+// KeptKey implements store.KeyMover.
+func (s *Store) KeptKey(ctx context.Context, id job.ID) (store.KeptKey, error) {
+	return read(ctx, s, func(db *database) (store.KeptKey, error) {
+		kept, err := db.selectKept(`id = ?`, id[:])
+		if len(kept) == 0 {
+			return store.KeptKey{}, cmp.Or(err, store.ErrNotFound)
+		}
+		return kept[0], err
+	})
+}
+
+// ImportKeys implements store.KeyMover.
+func (s *Store) ImportKeys(ctx context.Context, keys []store.KeptKey) error {
+	if err := s.update(ctx, false, func(db *database) error { return db.change(createKeptKeys) }); err != nil {
+		return err
+	}
+	return s.update(ctx, false, func(db *database) error {
+		db.hasKeptKeys = true
+		for _, k := range keys {
+			found, err := db.number(`SELECT count(*) FROM jobs WHERE id = ? OR key_hash = ?`, k.ID[:], k.Key[:])
+			if err != nil {
+				return err
+			}
+			_, err = db.holderOf(k.Key, nil)
+			if found == 0 && errors.Is(err, store.ErrNotFound) {
+				err = db.insertKeptKey(k)
+			}
+			if err != nil && !errors.Is(err, store.ErrNotFound) {
+				return err
+			}
+		}
+		return nil
 	})
 }

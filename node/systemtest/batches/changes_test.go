@@ -36,7 +36,7 @@ func TestBatchListSaysThatAMemberIsDown(t *testing.T) {
 			down.Start()
 			time.Sleep(time.Minute)
 			c.Do("GET /batches", "").Want(t, 200, id)
-		}, fixture.LocalBatches)
+		}, fixture.LocalBatches, fixture.WithoutCopies)
 	}
 }
 

@@ -39,7 +39,7 @@ func stopWithoutCopies(t *testing.T, scene func(t *testing.T, r *fixture.Cluster
 			t.Errorf("while the node is away, the batch has %+v and %+v", b.RequestCounts, b.Aquifer)
 		}
 		scene(t, r, leaving, id)
-	}, fixture.LocalBatches)
+	}, fixture.LocalBatches, fixture.WithoutCopies)
 }
 
 func TestBatchWaitsForTheLinesThatAStoppedNodeHasKept(t *testing.T) {

@@ -213,7 +213,7 @@ func TestJobHandedToACrashedNodeIsNotReportedMissing(t *testing.T) {
 		r.Target.Reply(nodetest.Text("done"))
 		<-time.After(time.Minute)
 		fixture.WantStory(t, settledAt(r, first, id), "completed 200: 503 200; delivered after 1")
-	})
+	}, fixture.WithoutCopies)
 }
 
 // A node leaves while its link to one peer is cut. The batch for that peer arrives late, when the node has restarted and resends

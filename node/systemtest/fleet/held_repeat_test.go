@@ -34,7 +34,7 @@ func runHeldRepeats(t *testing.T, scene func(t *testing.T, r heldRepeats), edit 
 		scene(t, r)
 	}
 	for _, provider := range []string{"static", "gossip"} {
-		t.Run(provider, func(t *testing.T) { fixture.RunCluster(t, provider, 2, play, edit...) })
+		t.Run(provider, func(t *testing.T) { fixture.RunCluster(t, provider, 2, play, append(edit, fixture.WithoutCopies)...) })
 	}
 }
 

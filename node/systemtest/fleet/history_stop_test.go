@@ -63,7 +63,7 @@ func TestKeyThatAStopHasNotCopiedGets503UntilItsMemberReturns(t *testing.T) {
 		if again := r.SubmitAt(r.Nodes[1], sub); again != id {
 			t.Errorf("the key of job %s became job %s", id, again)
 		}
-	})
+	}, fixture.WithoutCopies)
 }
 
 func TestMemberThatLeavesWithItsHistoryIsAwaitedForAMinute(t *testing.T) {
@@ -81,7 +81,7 @@ func TestMemberThatLeavesWithItsHistoryIsAwaitedForAMinute(t *testing.T) {
 		if again := r.SubmitAt(r.Node, sub); again == id {
 			t.Error("the peer has the job")
 		}
-	})
+	}, fixture.WithoutCopies)
 }
 
 func TestStopThatCopiesEverythingRejectsNoKey(t *testing.T) {

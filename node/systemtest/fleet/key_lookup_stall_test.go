@@ -66,7 +66,7 @@ func TestEveryKindOfSubmissionGets503WhileItsKeyIsUnknown(t *testing.T) {
 		<-time.After(time.Second)
 		wantDuplicate(t, r.Nodes[0], sub, id, "completed")
 		r.WantTargetRequests(1)
-	}, fixture.Route(0))
+	}, fixture.Route(0), fixture.WithoutCopies)
 }
 
 func TestStalledPeerDoesNotDelayOtherTenants(t *testing.T) {

@@ -51,7 +51,7 @@ func TestNodeThatCannotAskItsPeerAcceptsNoKeyAgain(t *testing.T) {
 				time.Sleep(time.Second)
 				wantDuplicate(t, n, moved, id, "completed")
 				r.WantTargetRequests(2)
-			})
+			}, fixture.WithoutCopies)
 		})
 	}
 }

@@ -174,7 +174,7 @@ func TestOrderKeyWaitsAMinuteForACrashedMember(t *testing.T) {
 			t.Fatalf("the held order key arrived as %v, and the other as %v", held, others)
 		}
 		r.Until(30*time.Second, "the order key goes on", func() bool { return len(arrivals(r, "held")) == 2 })
-	})
+	}, fixture.WithoutCopies)
 }
 
 func TestHeldJobEndsWithTheResultOfTheAbsentMembersJob(t *testing.T) {

@@ -227,7 +227,7 @@ func TestDeletionNamesTheMembersThatItHasNotReachedAndHoldsAtTheirReturn(t *test
 			t.Errorf("got %+v", got)
 		}
 		wantDeleted(r.Stage, ids...)
-	})
+	}, fixture.WithoutCopies)
 }
 
 func TestUserTokenDeletesOnlyItsOwnJobsInACluster(t *testing.T) {

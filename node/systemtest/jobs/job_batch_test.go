@@ -282,7 +282,7 @@ func TestRedriveByFilterSkipsAPeerThatHangs(t *testing.T) {
 		if got := redriveAll(r.Stage, client.RedriveFilter{}); len(got) != 1 || got[0] != id {
 			t.Errorf("redrove %v, want %s", got, id)
 		}
-	})
+	}, fixture.WithoutCopies)
 }
 
 func TestOverlappingRedrivesRerunEachJobOnce(t *testing.T) {

@@ -52,9 +52,13 @@ func (s *Service) checkForgettable(ctx context.Context, e census.Entry) error {
 	if e.ID == s.NodeID {
 		return fmt.Errorf("node %q is running, and cannot forget itself", e.ID)
 	}
+	mayHaveCopies := e.AtHolder && e.Jobs > e.Uncopied && !e.Has(census.TakenOver|census.Released)
+	if last, _ := census.LastOf(s.Census.Entries(), e.Region); mayHaveCopies && e.Region != s.Census.Region && last.Fresh(time.Now()) {
+		return fmt.Errorf("node %q has copies that only the nodes of region %s know; send the command to one of those", e.ID, e.Region)
+	}
 	if s.Copies != nil {
 		if waiting, _ := s.Copies(ctx, e.Region, e.ID); waiting > 0 {
-			return fmt.Errorf("node %q has jobs in Valkey (%d), which can still run; first run `aquifer cluster takeover %s`",
+			return fmt.Errorf("node %q has jobs with copies (%d), which can still run; first run `aquifer cluster takeover %s`",
 				e.ID, waiting, display.ShellWord(e.ID))
 		}
 	}

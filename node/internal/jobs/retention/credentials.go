@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
@@ -41,7 +42,9 @@ type Cleaner struct {
 		TryLock(id job.ID) bool
 		Unlock(id job.ID)
 	}
-	Logger *slog.Logger
+	// Changed is called with the jobs that may have lost credentials. It may be nil.
+	Changed func([]job.ID)
+	Logger  *slog.Logger
 }
 
 // Run sweeps until ctx ends, and returns nil.
@@ -88,7 +91,15 @@ func (c *Cleaner) clean(ctx context.Context, ids []job.ID) error {
 	if len(locked) == 0 {
 		return nil
 	}
-	err := c.Store.RemoveCredentials(ctx, locked, c.Remove)
+	var removed atomic.Bool
+	err := c.Store.RemoveCredentials(ctx, locked, func(r *job.Request) bool {
+		changed := c.Remove(r)
+		removed.CompareAndSwap(false, changed)
+		return changed
+	})
+	if removed.Load() && c.Changed != nil {
+		c.Changed(locked)
+	}
 	for _, id := range locked {
 		c.Scheduler.Unlock(id)
 	}

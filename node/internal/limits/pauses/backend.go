@@ -74,8 +74,3 @@ func (b Backend) server() string {
 	}
 	return job.HostOf(u.Host)
 }
-
-func isLoopback(hostPort string) bool {
-	host := (&url.URL{Host: hostPort}).Hostname()
-	return strings.HasSuffix("."+host, ".localhost") || net.ParseIP(host).IsLoopback()
-}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/internal/network/hostname"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -41,12 +42,12 @@ func (s *Service) InEffect(overrides map[string]store.Override) (all []Condition
 				c.Scope = fanout.Fleet
 			case r.Paused && r.ForFleet:
 				c.Scope = fanout.Fleet
-				if _, isPool := job.PoolOfHost(host); isPool || isLoopback(host) { // its servers differ by region
+				if _, isPool := job.PoolOfHost(host); isPool || hostname.IsLoopback(host) { // its servers differ by region
 					c.Reach = string(fanout.Region)
 				}
-			case isLoopback(host) && r.Paused:
+			case hostname.IsLoopback(host) && r.Paused:
 				c.Reach = string(fanout.Region)
-			case isLoopback(host):
+			case hostname.IsLoopback(host):
 				c.Reach = string(fanout.Node)
 			}
 			all = append(all, c)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/internal/network/hostname"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
@@ -149,7 +150,7 @@ func (s *Service) Holds(host string) bool {
 	if wait == fleetstate.NoWait {
 		return false
 	}
-	if _, isPool := job.PoolOfHost(host); isPool || isLoopback(host) {
+	if _, isPool := job.PoolOfHost(host); isPool || hostname.IsLoopback(host) {
 		return false
 	}
 	return wait != fleetstate.ForUnlisted || !slices.Contains(s.cfg.RouteHosts(), host)

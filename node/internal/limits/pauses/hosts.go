@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/aquifer-fleet/aquifer/internal/network/hostname"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 )
 
@@ -39,7 +40,9 @@ func (s *Service) PausedOnlyIn(region, host string) bool {
 }
 
 // Shares reports whether the pause of a host can cover other nodes. A loopback address is another server at each. s may be nil.
-func (s *Service) Shares(host string) bool { return !s.Alone() && host != "" && !isLoopback(host) }
+func (s *Service) Shares(host string) bool {
+	return !s.Alone() && host != "" && !hostname.IsLoopback(host)
+}
 
 // SetHost is Set that also pauses or resumes a host, in the region or in the fleet. The status names all that have not confirmed it.
 func (s *Service) SetHost(ctx context.Context, host string, sel Selection, paused, fleet bool) (Status, error) {

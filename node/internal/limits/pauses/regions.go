@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/network/hostname"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -109,9 +110,9 @@ func askEachRegion[R any](ctx context.Context, s *Service, ask func(context.Cont
 
 func (s *Service) askRegion(ctx context.Context, region string, backends []Backend, change *bool) (views []RegionView) {
 	request := regionMessage{Servers: map[string][]string{}, Except: map[string]string{}, Paused: change}
-	sharesLoopback := isLoopback(s.cfg.Regions.Host(region))
+	sharesLoopback := hostname.IsLoopback(s.cfg.Regions.Host(region))
 	for sender, server := range s.senders() {
-		if isLoopback(server) && !sharesLoopback {
+		if hostname.IsLoopback(server) && !sharesLoopback {
 			continue
 		}
 		request.Except[sender.key().String()] = server

@@ -3,6 +3,7 @@ package pauses
 import (
 	"slices"
 
+	"github.com/aquifer-fleet/aquifer/internal/network/hostname"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 )
@@ -32,7 +33,7 @@ type spared struct {
 // atServer returns the latest command of another region that covers a backend at a server.
 func (rs *records) atServer(k key, server string) (latest record) {
 	for _, p := range rs.servers[server] {
-		isOtherServer := isLoopback(server) && !slices.Contains(p.SameMachine, rs.region)
+		isOtherServer := hostname.IsLoopback(server) && !slices.Contains(p.SameMachine, rs.region)
 		if !isOtherServer && !slices.Contains(p.Except, spared{k, server}) {
 			latest = later(latest, p.Command)
 		}
@@ -44,7 +45,7 @@ func (rs *records) atServer(k key, server string) (latest record) {
 func (s *Service) recordServers(sel Selection, paused bool) {
 	command := record{Paused: paused, ForFleet: true, At: s.nextTime(s.current().last)}
 	sameMachine := slices.DeleteFunc(s.cfg.Regions.PeerIDs(), func(region string) bool {
-		return !isLoopback(s.cfg.Regions.Host(region))
+		return !hostname.IsLoopback(s.cfg.Regions.Host(region))
 	})
 	senders, commands := s.senders(), make(map[key]serverPause)
 	if !paused { // a resume also covers the addresses that the backend has had

@@ -55,6 +55,8 @@ type Entry struct {
 
 	StartedAt    int64 `json:"started_at,omitempty"`
 	Unreplicated bool  `json:"unreplicated,omitempty"`
+	// AtHolder means that its copies are on another member, so Valkey knows nothing about them.
+	AtHolder bool `json:"at_holder,omitempty"`
 	// Stopped marks the final report of a process. Only that says when the results and transcripts that no other node has expire.
 	Stopped          bool  `json:"stopped,omitempty"`
 	ResultsUntil     int64 `json:"results_until,omitempty"`
@@ -138,7 +140,7 @@ func merge(a, b Entry) Entry {
 	}
 	if a.StartedAt == b.StartedAt && a.Store == "" { // v0.13.0 has relayed it
 		a.Store, a.Transcripts, a.UncopiedTranscripts = b.Store, b.Transcripts, b.UncopiedTranscripts
-		a.CopiesTranscripts = b.CopiesTranscripts
+		a.CopiesTranscripts, a.AtHolder = b.CopiesTranscripts, b.AtHolder
 	}
 	a.Former = formerStores(a, b)
 	if a.StartedAt <= b.StartedAt { // a later process may use another Valkey, with another clock

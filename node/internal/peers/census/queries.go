@@ -98,6 +98,12 @@ func (t *Table) AwaitTakeover(ctx context.Context, id string) {
 	}
 }
 
+// Member returns the entry of a node of this region. That of an unknown node is zero.
+func (t *Table) Member(id string) Entry { return t.member(id) }
+
+// OfCluster returns the entries of the other members, present or not.
+func (t *Table) OfCluster() []Entry { return t.members() }
+
 // ClearedBefore returns that field of a member's entry.
 func (t *Table) ClearedBefore(id string) int64 { return t.member(id).ClearedBefore }
 

@@ -118,7 +118,7 @@ func (t *Table) save(ctx context.Context) {
 		if e.Fresh(time.Now()) && !e.Leaving && e.Evidence == 0 {
 			entries[i] = Entry{
 				ID: e.ID, Region: e.Region, Address: e.Address, StartedAt: e.StartedAt, Protocol: e.Protocol,
-				Unreplicated: e.Unreplicated || e.Uncopied > 0, Store: e.Store, Former: e.Former,
+				Unreplicated: e.Unreplicated || e.Uncopied > 0, Store: e.Store, Former: e.Former, AtHolder: e.AtHolder,
 			}
 		}
 	}

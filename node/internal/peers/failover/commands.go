@@ -109,7 +109,7 @@ func (s *Service) Resume(ctx context.Context, region string) (client.RegionMove,
 // TakeOverRegion moves the jobs of a dead region to this one.
 func (s *Service) TakeOverRegion(ctx context.Context, region string, all bool) (client.RegionMove, error) {
 	if s.Copies == nil {
-		return client.RegionMove{}, fault.New(fault.NotFound, "a takeover needs AQUIFER_REPLICATION, which is off on this node")
+		return client.RegionMove{}, fault.New(fault.NotFound, "a takeover of a region needs AQUIFER_REPLICATION=valkey, because the copies on its members are lost with it")
 	}
 	if err := redirect.CheckName(region); err != nil {
 		return client.RegionMove{}, fault.New(fault.Invalid, "%v", err)
@@ -119,6 +119,9 @@ func (s *Service) TakeOverRegion(ctx context.Context, region string, all bool) (
 
 // TakeOverNode moves the jobs of a dead node of another region: to its peers if it has any left, and otherwise to this region.
 func (s *Service) TakeOverNode(ctx context.Context, node string, all bool) (client.RegionMove, error) {
+	if s.Copies == nil {
+		return s.takeOverAtHolder(ctx, node, all)
+	}
 	for _, region := range slices.Sorted(maps.Keys(s.silence())) {
 		switch nodes, err := s.nodesWithCopies(ctx, region, node); {
 		case err != nil:
@@ -138,6 +141,26 @@ func (s *Service) TakeOverNode(ctx context.Context, node string, all bool) (clie
 	return client.RegionMove{}, fault.New(fault.NotFound, "valkey has no copies of node %q", node)
 }
 
+// takeOverAtHolder has a node's own region take it over, because only that has its copies.
+func (s *Service) takeOverAtHolder(ctx context.Context, node string, all bool) (client.RegionMove, error) {
+	e, _ := s.Census.Find(node)
+	switch {
+	case e.Region == s.Region || !e.AtHolder:
+		return client.RegionMove{}, fault.New(fault.NotFound, "no member has copies of node %q", node)
+	case all:
+		return client.RegionMove{}, fault.New(fault.Invalid,
+			"all runs the jobs for loopback addresses at the holder of node %q, so send it to a node of region %s", node, e.Region)
+	}
+	got, err := call[takeoverResult](ctx, s.regions(), e.Region, takeoverPath, node)
+	switch {
+	case err != nil:
+		return client.RegionMove{}, fault.Wrap(fault.Unavailable, err, "region "+e.Region+" has the copies, and has not responded")
+	case got.Error != "":
+		return client.RegionMove{}, fault.New(got.Kind, "%s", got.Error)
+	}
+	return client.RegionMove{Region: e.Region, To: e.Region, Jobs: got.Jobs, Done: true, Uncopied: s.uncopied(e.Region, node)}, nil
+}
+
 // takeoverResult is the response at takeoverPath.
 type takeoverResult struct {
 	Jobs  int
@@ -146,10 +169,10 @@ type takeoverResult struct {
 }
 
 func (s *Service) serveTakeover(ctx context.Context, node string) (result takeoverResult, err error) {
-	if s.Copies == nil {
+	if s.Group == nil {
 		return result, errors.ErrUnsupported
 	}
-	result.Jobs, err = s.Copies.Group().TakeOver(ctx, node, true)
+	result.Jobs, err = s.Group.TakeOver(ctx, node, false)
 	if f, ok := errors.AsType[*fault.Error](err); ok {
 		return takeoverResult{Kind: f.Kind, Error: f.Detail}, nil
 	}

@@ -22,23 +22,19 @@ func (s *Service) HoldForDrain(ctx context.Context, q *queue.Queue, lane job.Lan
 	if s.endsHere(h) || s.drainObstacle(ctx, r, needsOfWork(h), lane.Target) != "" {
 		return false
 	}
-	s.leaving.mu.Lock()
-	defer s.leaving.mu.Unlock()
+	s.leavingMu.Lock()
+	defer s.leavingMu.Unlock()
 	if !s.handingOff.Load() {
 		return false
 	}
-	s.leaving.jobs[heldJob{q, lane, id}] = true
-	q.SetSuspended(lane, id, true)
+	s.leaving.Add(q, lane, id)
 	return true
 }
 
 // setHandingOff turns HoldForDrain on or off. It ends the present suspensions, because their jobs may have met an obstacle since.
 func (s *Service) setHandingOff(on bool) {
-	s.leaving.mu.Lock()
-	defer s.leaving.mu.Unlock()
+	s.leavingMu.Lock()
+	defer s.leavingMu.Unlock()
 	s.handingOff.Store(on)
-	for _, j := range s.leaving.oldestFirst() {
-		j.queue.SetSuspended(j.lane, j.id, false)
-	}
-	s.leaving.jobs = make(map[heldJob]bool)
+	s.leaving.Release(func(job.ID) bool { return false })
 }

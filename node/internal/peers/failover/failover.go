@@ -60,7 +60,8 @@ type Config struct {
 	Census         *census.Table
 	Router         *redirect.Router
 	Store          store.Store
-	Copies         *replication.Valkey // nil without replication
+	Copies         *replication.Valkey // nil unless the copies are in Valkey
+	Group          replication.Group   // of this region; nil without replication
 	Cluster        *membership.Cluster // nil without a cluster
 	Keys           *keylookup.Service  // likewise
 	Order          *ordering.Sequencer // nil if the store has no order keys
@@ -115,9 +116,10 @@ type Service struct {
 	answers    expiring[question, answer]
 	localKeys  expiring[job.OrderHash, struct{}] // the order keys that no other region has
 	held       heldJobs
-	leaving    heldJobs     // those of HoldForDrain
-	handingOff atomic.Bool  // the region is drained, and its destination accepts jobs
-	takeovers  atomic.Int32 // those that this node is running
+	leaving    replication.Suspended // those of HoldForDrain
+	leavingMu  sync.Mutex            // keeps an addition to leaving apart from a change of handingOff
+	handingOff atomic.Bool           // the region is drained, and its destination accepts jobs
+	takeovers  atomic.Int32          // those that this node is running
 	failureLog ratelog.Limiter
 
 	mu       sync.Mutex           // guards the fields below
@@ -222,7 +224,7 @@ func (s *Service) logFailure(ctx context.Context, err error) {
 
 // Diagnose adds the jobs that cannot run or move to the fleet's health.
 func (s *Service) Diagnose(f *fleetwire.Findings) {
-	if s.held.any() && !s.mayStartCopied() {
+	if s.held.Any() && !s.mayStartCopied() {
 		f.Faultf("Region %s starts no replicated jobs, because it cannot reach Valkey and other regions may have taken them. Restore the link. "+
 			"If Valkey is gone for good, point AQUIFER_VALKEY_URL at a new one.", s.Region)
 	}

@@ -1,14 +1,11 @@
 package failover
 
 import (
-	"bytes"
 	"context"
-	"maps"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -20,26 +17,7 @@ import (
 type heldJobs struct {
 	// safeUntil is until when, in Unix ms, the contact with other regions rules out a takeover.
 	safeUntil atomic.Int64
-
-	mu   sync.Mutex // guards jobs, and is held while a job is suspended or released
-	jobs map[heldJob]bool
-}
-
-type heldJob struct {
-	queue *queue.Queue
-	lane  job.Lane
-	id    job.ID
-}
-
-func (h *heldJobs) any() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.jobs) > 0
-}
-
-// oldestFirst returns the jobs. The caller holds h.mu.
-func (h *heldJobs) oldestFirst() []heldJob {
-	return slices.SortedFunc(maps.Keys(h.jobs), func(a, b heldJob) int { return bytes.Compare(a.id[:], b.id[:]) })
+	replication.Suspended
 }
 
 // leaseInDoubt reports whether the node has missed a renewal. That leaves time for an exchange before the lease is stale.
@@ -71,14 +49,9 @@ func (s *Service) Hold(ctx context.Context, q *queue.Queue, lane job.Lane, id jo
 	if !s.Copies.WasTaken(id) && (s.mayStartCopied() || !s.Copies.MayHaveCopy(ctx, id)) {
 		return false
 	}
-	s.held.mu.Lock()
-	defer s.held.mu.Unlock()
-	if len(s.held.jobs) == 0 {
-		s.held.jobs = make(map[heldJob]bool)
+	if first := s.held.Add(q, lane, id); first {
 		s.Logger.Warn("holding replicated jobs until valkey or the other regions confirm that they were not taken over")
 	}
-	s.held.jobs[heldJob{q, lane, id}] = true
-	q.SetSuspended(lane, id, true)
 	return true
 }
 
@@ -89,15 +62,7 @@ func (s *Service) releaseHeld(context.Context) {
 			r.Taken, r.Done, r.DroppedFor = false, false, r.TakenAt
 		}
 	})
-	if !s.mayStartCopied() {
-		return
-	}
-	s.held.mu.Lock()
-	defer s.held.mu.Unlock()
-	for _, j := range s.held.oldestFirst() {
-		if !s.Copies.WasTaken(j.id) {
-			j.queue.SetSuspended(j.lane, j.id, false)
-			delete(s.held.jobs, j)
-		}
+	if s.mayStartCopied() {
+		s.held.Release(s.Copies.WasTaken)
 	}
 }

@@ -63,7 +63,7 @@ func (s *Service) orAtMembers(relay Relay, err error) (*Reply, error) {
 func (s *Service) findJob(ctx context.Context, id job.ID, relay Relay, inRegion lookup) (*Reply, error) {
 	reply, err := s.search(inRegion, func() (*Reply, error) {
 		if _, ok := s.orphan(ctx, id); ok {
-			detail := "job " + id.String() + " has only its copy in Valkey until a node adopts it"
+			detail := "job " + id.String() + " has only its copy until a node adopts it"
 			return nil, &fault.Error{Kind: fault.Unavailable, Detail: detail, RetryAfter: time.Second}
 		}
 		return s.inOtherRegions(relay)
@@ -133,7 +133,10 @@ func (s *Service) orphan(ctx context.Context, id job.ID) (job.Snapshot, bool) {
 
 // checkAbsent returns a fault if a job may exist although no node has it.
 func (s *Service) checkAbsent(ctx context.Context, id job.ID) error {
-	if s.cfg.CheckAbsent == nil || cluster.Forwarded(ctx) {
+	switch {
+	case cluster.Forwarded(ctx) && s.cfg.CheckRestored != nil: // the peer may not know yet that this node is restoring
+		return s.cfg.CheckRestored(ctx, id)
+	case cluster.Forwarded(ctx) || s.cfg.CheckAbsent == nil:
 		return nil
 	}
 	return s.cfg.CheckAbsent(ctx, id)

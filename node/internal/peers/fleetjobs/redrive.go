@@ -50,8 +50,12 @@ func (s *Service) redrivePage(ctx context.Context, from Origin, f Filter, o Redr
 		return ChangePage{}, err
 	}
 	page := ChangePage{Redriven: []Receipt{}, PageEnd: found.end()}
-	for id, cursor := range s.toRedrive(ctx, found) {
-		if len(page.Redriven) == f.query.Limit {
+	var unknown error
+	for id, cursor := range s.toRedrive(ctx, found, &unknown) {
+		if unknown != nil && len(page.Redriven) == 0 {
+			return ChangePage{}, unknown
+		}
+		if len(page.Redriven) == f.query.Limit || unknown != nil {
 			page.NextCursor = CursorOf(cursor)
 			break
 		}
@@ -123,8 +127,8 @@ func (s *Service) planRedrive(ctx context.Context, f Filter, page Selection) (er
 	}
 	s.redrivePlan = redrivePlan{}
 	ids, _ := page.splitOrdered()
-	if len(s.notRedriven(ctx, ids)) == 0 {
-		return nil
+	if left, err := s.notRedriven(ctx, ids); len(left) == 0 || err != nil {
+		return err
 	}
 	planned = f.at(cursorAt(page.Jobs[0].ID), f.query.Limit)
 	for !page.Next.IsZero() {
@@ -141,12 +145,16 @@ func (s *Service) planRedrive(ctx context.Context, f Filter, page Selection) (er
 }
 
 // toRedrive yields the jobs of the plan, and then the page's other jobs. Each comes with the cursor for a request that
-// stops before it.
-func (s *Service) toRedrive(ctx context.Context, page Selection) iter.Seq2[job.ID, job.ID] {
+// stops before it. It sets unknown before it yields a job that an absent node may have redriven.
+func (s *Service) toRedrive(ctx context.Context, page Selection, unknown *error) iter.Seq2[job.ID, job.ID] {
 	return func(yield func(id, cursor job.ID) bool) {
+		notRedriven := func(jobs []job.ID) (left []job.ID) {
+			left, *unknown = s.notRedriven(ctx, jobs)
+			return left
+		}
 		plan := &s.redrivePlan
 		for chunk := range slices.Chunk(plan.jobs, MaxLimit) {
-			for _, id := range s.notRedriven(ctx, chunk) {
+			for _, id := range notRedriven(chunk) {
 				if !yield(id, plan.filter.query.Before) {
 					return
 				}
@@ -155,7 +163,7 @@ func (s *Service) toRedrive(ctx context.Context, page Selection) iter.Seq2[job.I
 		}
 		*plan = redrivePlan{}
 		_, others := page.splitOrdered()
-		for _, id := range s.notRedriven(ctx, others) {
+		for _, id := range notRedriven(others) {
 			if !yield(id, cursorAt(id)) {
 				return
 			}

@@ -78,6 +78,8 @@ func (s *Service) redriveCopy(ctx context.Context, id job.ID, o RedriveOptions) 
 		return s.repeat(ctx, id, rerun, o)
 	case latest > snap.State.RedrivenAs.String():
 		return intake.Receipt{}, notFound()
+	case found.Unknown != "" && !o.Again:
+		return intake.Receipt{}, found.checkKnown()
 	}
 	return s.redriveHere(ctx, id, o)
 }

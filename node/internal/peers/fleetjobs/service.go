@@ -121,6 +121,10 @@ type Deps struct {
 	AbsentWithCopies func() []string
 	// ConfirmCancelled returns a fault until a job's copy has its cancellation.
 	ConfirmCancelled func(ctx context.Context, j *job.Job) error
+	// CheckRestored returns a fault if this node has yet to restore a job. RerunsOf returns the reruns that an absent
+	// member has made of jobs, by the ID of the original, and whether those are all. Both are nil with Valkey.
+	CheckRestored func(ctx context.Context, id job.ID) error
+	RerunsOf      func(ctx context.Context, node string, ids []job.ID) (reruns map[job.ID]job.ID, known bool)
 	// Orphan returns a job from its copy while no running node has the job.
 	Orphan func(ctx context.Context, id job.ID) (job.Snapshot, bool)
 }

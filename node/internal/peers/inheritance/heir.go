@@ -44,6 +44,7 @@ type Config struct {
 	Announce   func(ctx context.Context, jobs []store.Handed)
 	Duplicates *duplicates.Service
 	Copies     *replication.Replicator
+	InValkey   bool // where the copies are
 	// NeedsPeer means that a member list without peers proves nothing, because this node may be cut off.
 	NeedsPeer bool
 	Taker     *handoff.Taker
@@ -143,7 +144,8 @@ func (h *Heir) checkGone(ctx context.Context, n Node) error {
 	if h.Cluster != nil {
 		evidence = h.askCluster(ctx, n)
 	}
-	if h.Copies == nil || errors.Is(evidence, errCloned) {
+	// A lease in Valkey shows whether the node runs. A holder may have no record of it.
+	if h.Copies == nil || errors.Is(evidence, errCloned) || (evidence != nil && !h.InValkey) {
 		return evidence
 	}
 	switch _, err := h.Copies.Group().TakeOver(ctx, n.ID, true); {

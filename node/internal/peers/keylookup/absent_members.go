@@ -24,15 +24,15 @@ type Copies interface {
 
 // process describes the sender of a request or a response. It is zero if the sender does not support order keys.
 type process struct {
-	Started    int64 `json:"started"` // in Unix ms
-	Replicates bool  `json:"replicates,omitempty"`
+	Started    int64 `json:"started"`              // in Unix ms
+	Replicates bool  `json:"replicates,omitempty"` // to Valkey
 }
 
 func (s *Service) process() process {
 	if s.Ordered == nil {
 		return process{}
 	}
-	return process{Started: s.started, Replicates: s.Copies != nil}
+	return process{Started: s.started, Replicates: s.Copies != nil && s.Holders == nil}
 }
 
 // contact is what a member's messages have shown.
@@ -73,7 +73,8 @@ func (s *Service) givenUp(p *peer) bool { return p.presence().retired || s.gone(
 // gone reports whether a member is absent, and no longer expected back.
 func (s *Service) gone(p *peer) bool {
 	at := p.presence()
-	mayReplicate := s.Copies != nil && (at.process.Replicates || !at.seen)
+	// Valkey reports any node that it does not list as taken over.
+	mayReplicate := s.Copies != nil && (s.Holders != nil || at.process.Replicates || !at.seen)
 	switch {
 	case at.health >= silent && s.Released != nil && s.Released(p.id):
 		return true

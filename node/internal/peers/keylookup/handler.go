@@ -182,6 +182,10 @@ func (s *Service) respondTo(ctx context.Context, key job.Key, sender *peer, asWi
 func (s *Service) lookUp(ctx context.Context, key job.Key, t tenant) (resp response, err error) {
 	hasUser, hasKey := s.submissions.has(key)
 	resp.Busy = hasKey || s.Held != nil && s.Held.HoldsKey(key)
+	unrestored, err := s.findUnrestored(ctx, key)
+	if err != nil {
+		return resp, err
+	}
 	holder, err := store.FindKey(ctx, s.Store, key)
 	var found job.Snapshot
 	if err == nil && holder.Gone == "" {
@@ -198,6 +202,10 @@ func (s *Service) lookUp(ctx context.Context, key job.Key, t tenant) (resp respo
 		resp.Job = describe(found, false)
 	case !errors.Is(err, store.ErrNotFound):
 		return resp, err
+	case unrestored != nil && unrestored.OnlyRepeats:
+		resp.Repeat = unrestored
+	case unrestored != nil:
+		resp.Job = unrestored
 	case !hasUser && key.Scope == job.ScopeUser && !s.summary.lacks(t):
 		page, err := s.Store.List(ctx, store.Query{UserID: key.UserID, Limit: 1})
 		if err != nil {

@@ -59,6 +59,8 @@ type Config struct {
 	// Ordered is ordering.Sequencer.Part, or nil without order keys. Copies is nil without replication. Both may be set until Run.
 	Ordered func(ctx context.Context, key job.OrderHash, seq uint64) (ordering.Part, error)
 	Copies  Copies
+	// Holders is nil unless the copies are on members. It is set with Copies.
+	Holders Holders
 	// Changes is ordering.Sequencer.Changes. It is set with Ordered.
 	Changes func(ctx context.Context, from int64) ordering.Changes
 	// Held has the keys of the jobs that the node has yet to inherit. It may be nil, and may be set until Run.
@@ -119,6 +121,8 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 	l := newLookup(key, r.Repeats)
 	safe := liveness.KindOf(ctx) == liveness.Repeatable
 	l.hasFallback = safe || s.HasValkey
+	copies := copySearch{Service: s, key: key}
+	copies.askForAbsent(ctx, "")
 	var got round
 	if unannounced := s.summary.add(l.tenant); unannounced {
 		got = s.askAboutNewTenant(ctx, l)
@@ -131,9 +135,16 @@ func (s *Service) Find(ctx context.Context, r *job.Request) (_ *intake.Remote, d
 		got = s.ask(ctx, l, s.members().peers)
 	}
 	left := cmp.Or(s.leftBy(key), got.leftBy)
+	if got.job == nil {
+		copies.askForAbsent(ctx, got.silent)
+	}
 	switch {
 	case got.job != nil:
 		return got.job.For(r), done, nil
+	case copies.found.Blocks(r.Repeats):
+		return copies.found.For(r), done, nil
+	case copies.err != nil && !safe:
+		return nil, done, copies.err
 	case left != "" && !safe && !slices.ContainsFunc(got.responded, func(p *peer) bool { return p.id == left }):
 		if s.HasValkey { // it keeps a key only for the minimum time, so it cannot show that this one is free
 			if found := s.InValkey(ctx, r); found != nil {
@@ -299,6 +310,10 @@ func (s *Service) Announce(ctx context.Context, jobs []store.Handed) {
 	for _, h := range jobs {
 		tenants = appendTenants(tenants, h.Job, &h.State)
 	}
+	s.announce(ctx, tenants)
+}
+
+func (s *Service) announce(ctx context.Context, tenants []tenant) {
 	tenants = slices.DeleteFunc(tenants, func(t tenant) bool { return !s.summary.add(t) })
 	if len(tenants) == 0 {
 		return

@@ -123,7 +123,7 @@ func (s *Service) missingHolder(t tenant, got round) string {
 
 // reportOrdered serves a peer's OrderQuery.
 func (s *Service) reportOrdered(ctx context.Context, q *OrderQuery) *orderReport {
-	restoring := q.WithoutValkey && s.Copies != nil && s.Copies.Restoring()
+	restoring := s.restoring() || (q.WithoutValkey && s.Copies != nil && s.Copies.Restoring())
 	held := s.Held != nil && s.Held.HoldsOrder(q.Key)
 	part, err := s.Ordered(ctx, q.Key, q.Next.Seq)
 	r := &orderReport{Part: part, Incomplete: restoring || held || err != nil, CanHold: make(map[string]bool)}

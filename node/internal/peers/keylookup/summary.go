@@ -267,6 +267,7 @@ func (s *Service) Rescan() { s.summary.rescans.Store(2) }
 
 // scan rebuilds the node's summary at the start, and then from time to time, until ctx ends.
 func (s *Service) scan(ctx context.Context) {
+	s.awaitRestored(ctx)
 	for ctx.Err() == nil {
 		began := time.Now()
 		if err := s.summary.rebuild(ctx, s.addStored); err != nil && ctx.Err() == nil {

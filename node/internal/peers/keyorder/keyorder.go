@@ -12,7 +12,9 @@ package keyorder
 import (
 	"context"
 	"errors"
+	"fmt"
 
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/ordering"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
@@ -66,6 +68,9 @@ func (g Gate) find(ctx context.Context, q keylookup.OrderQuery) (found ordering.
 		if q.WithoutValkey = err != nil; q.WithoutValkey && g.Copies.Restoring() {
 			return found, err
 		}
+	} else if g.Copies != nil && g.Copies.Restoring() {
+		return found, fmt.Errorf("%w: %w", keylookup.ErrAbsent,
+			fault.New(fault.Unavailable, "the node may have earlier jobs with this order_key, and is restoring them"))
 	}
 	if g.Members == nil {
 		return found, nil

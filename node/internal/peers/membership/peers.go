@@ -36,5 +36,10 @@ func (c *Cluster) PostTo(ctx context.Context, m cluster.Member, path string, bod
 	return c.forwarder.PostTo(ctx, m, path, body)
 }
 
+// StreamTo is PostTo for a response of any length.
+func (c *Cluster) StreamTo(ctx context.Context, m cluster.Member, path string, body []byte, read func(io.Reader) error) error {
+	return c.forwarder.StreamTo(ctx, m, path, body, read)
+}
+
 // Members returns all members. The caller must not change them.
 func (c *Cluster) Members() []cluster.Member { return c.source.view.Roster().Members }

@@ -3,13 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
-
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
-	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // claimWait is how long the peer of a handoff has to claim its copies after an outage, before the giver deletes them.
@@ -42,6 +36,9 @@ func (r *Replicator) adoptInbox(ctx context.Context) error {
 	if !r.hasReadable(r.cfg.NodeID, r.lease.view.Load().Inbox) {
 		return nil
 	}
+	if s := &r.resync; r.shared == nil && (s.due.Load() || s.checking.Load()) {
+		return nil // the pass takes the stored jobs out of the inbox, and needs only their states for that
+	}
 	if err := r.restore(ctx); err != nil {
 		return err
 	}
@@ -50,6 +47,9 @@ func (r *Replicator) adoptInbox(ctx context.Context) error {
 	err := r.place.Inbox(ctx, func(page []Copy) error { return r.adoptPage(ctx, page, silent) })
 	if n := r.adopted.Load() - before; n > 0 {
 		r.cfg.Logger.Info("adopted jobs from their copies", "jobs", n, "took", time.Since(began).String())
+	}
+	if err == nil && r.shared == nil {
+		r.Hurry() // the node counts as restoring until a renewal shows an empty inbox
 	}
 	return err
 }
@@ -61,92 +61,35 @@ func (r *Replicator) restore(ctx context.Context) error {
 	return r.node.Restore(ctx)
 }
 
-// adoptPage stores the copies that the local store lacks, and then moves those that it has from the inbox to the held set. It
-// discards the copies of jobs that have left the store. silent holds the peers that have not responded for an earlier page.
-func (r *Replicator) adoptPage(ctx context.Context, page []Copy, silent map[string]bool) (err error) {
-	var work, finished []store.Handed
-	var workBytes, finishedBytes int64
-	var stored []job.ID
-	var gone []Write
-	var absent []Copy
-	for _, c := range page {
-		switch s, err := r.cfg.Local.Get(ctx, c.Job.ID); {
-		case err == nil && (s.Job.Moves >= c.Job.Moves || c.pending().doneIn(s)):
-			stored = append(stored, c.Job.ID)
-		case errors.Is(err, store.ErrNotFound) && r.checkpoints.covers(c):
-			gone = append(gone, r.withdrawal(OpDiscard, c.Handed)) // the previous process may have rejected the job
-		case errors.Is(err, store.ErrNotFound) && r.node.Deleted != nil && r.node.Deleted(c.Job.ID):
-			gone = append(gone, Write{Op: OpDiscard, ID: c.Job.ID})
-		default:
-			absent = append(absent, c)
-		}
-	}
-	if absent, err = r.passOnDone(ctx, absent, silent); err != nil {
+// adoptPage stores the copies of the inbox that the local store lacks, and then writes those that it has, which takes
+// them out of the inbox. It discards the copies of jobs that have left the store.
+func (r *Replicator) adoptPage(ctx context.Context, page []Copy, silent map[string]bool) error {
+	a := adoption{Replicator: r, silent: silent}
+	if err := a.run(ctx, page); err != nil {
 		return err
 	}
-	var interrupted []job.Snapshot
-	for _, c := range absent {
-		h := recovery.ForAdoption(ctx, r.cfg.Local, c.Handed, c.progress.At, r.cfg.Recovery)
-		if h.State.Crashes > c.State.Crashes {
-			interrupted = append(interrupted, h.Snapshot())
-		}
-		if h.Finished() {
-			finished, finishedBytes, stored = append(finished, h), finishedBytes+int64(c.size), append(stored, c.Job.ID)
-		} else {
-			h.Job.Moves = max(1, h.Job.Moves) // a store adopts no job that has never moved
-			work, workBytes = append(work, h), workBytes+int64(c.size)
-		}
-	}
-	if r.node.Announce != nil {
-		r.node.Announce(ctx, slices.Concat(finished, work))
-	}
-	if len(finished) > 0 {
-		if err = r.node.Room(finishedBytes); err == nil {
-			err = r.importFinished(ctx, finished)
-		}
-	}
-	var others []job.ID
-	if err == nil && len(work) > 0 {
-		others, gone, err = r.adoptWork(ctx, work, workBytes, gone)
-	}
-	if err != nil {
-		return err
-	}
-	r.node.Interrupted.Report(ctx, interrupted...)
-	return errors.Join(r.discard(ctx, gone), r.update(ctx, append(stored, others...)))
-}
-
-func (r *Replicator) importFinished(ctx context.Context, finished []store.Handed) error {
-	_, err := r.cfg.Local.Import(ctx, finished)
-	if r.node.Imported != nil {
-		for _, h := range finished {
-			r.node.Imported(h.Job)
-		}
-	}
-	return err
-}
-
-// adoptWork stores and queues jobs with work left. It returns the jobs that the store has not adopted, and adds those to gone that
-// have expired or were handed off.
-func (r *Replicator) adoptWork(ctx context.Context, work []store.Handed, bytes int64, gone []Write) (others []job.ID, _ []Write, err error) {
-	verdicts, err := r.node.Take(ctx, work, bytes)
-	if err != nil {
-		return nil, nil, err
-	}
-	for i, v := range verdicts {
-		switch id := work[i].Job.ID; v {
-		case handoff.Refused:
-			return nil, nil, errNoRoom
-		case store.Adopted: // Store.Adopt has updated the copy
-			r.adopted.Add(1)
-		default:
-			others = append(others, id)
-			if _, err := r.cfg.Local.Get(ctx, id); v == store.Held && errors.Is(err, store.ErrNotFound) {
-				gone = append(gone, Write{Op: OpDiscard, ID: id})
+	for peer, work := range a.atPeers {
+		if r.shared == nil {
+			for _, h := range work {
+				a.gone = append(a.gone, Write{Op: OpDiscard, ID: h.Job.ID})
 			}
+		} else if err := r.passOn(ctx, peer, work); err != nil {
+			return err
 		}
 	}
-	return others, gone, nil
+	return errors.Join(r.discard(ctx, a.gone), r.update(ctx, a.stored))
+}
+
+// AdoptFor stores the copies of a dead node that no running node has, and returns how many had work left. It calls mark
+// with those before it stores them. mark must put them on that node's taken list, and raise their versions. After
+// AdoptFor, the copies may be deleted. silent collects the peers that do not respond, and so delay only one call.
+func (r *Replicator) AdoptFor(ctx context.Context, page []Copy, silent map[string]bool, mark func([]Copy) error) (int, error) {
+	a := adoption{Replicator: r, silent: silent, mark: mark}
+	if err := a.run(ctx, page); err != nil {
+		return 0, err
+	}
+	r.Changed(ctx, a.stored)
+	return a.adoptedWork, r.cfg.Local.Sync(ctx)
 }
 
 // discard deletes the copies of jobs that have left the store, once no peer is expected to claim them.

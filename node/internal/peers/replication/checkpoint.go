@@ -43,6 +43,7 @@ func (r *Replicator) loadCheckpoints(ctx context.Context) {
 		r.logFailure(ctx, err)
 	}
 	list := parseCheckpoints(text)
+	r.lease.loaded = text
 	if len(list) > 0 {
 		r.lease.predecessor = list[len(list)-1].Process
 	}

@@ -29,6 +29,8 @@ type progress struct {
 type codec struct {
 	keyring
 	dec cbor.DecMode
+	// history keeps a copy for as long as its job, with its idempotency key and its whole result.
+	history bool
 }
 
 func newCodec(keys []string) (codec, error) {
@@ -40,9 +42,12 @@ func newCodec(keys []string) (codec, error) {
 func (c codec) encode(op Op, h store.Handed, s stamp) (w Write, err error) {
 	now, j := time.Now().UnixMilli(), h.Job
 	w = Write{Op: op, ID: j.ID, Moves: j.Moves, Keep: KeepQueued, order: orderOf(j)}
-	if h.Finished() {
+	switch {
+	case h.Finished() && c.history:
+		w.Keep = max(1, h.State.ExpiresAt-now)
+	case h.Finished():
 		w.Keep = max(1, h.State.MinExpiry()-now)
-	} else if h.Line() == job.Deliveries {
+	case h.Line() == job.Deliveries:
 		w.Keep = KeepDelivering
 	}
 	p := progress{State: h.State, Webhook: h.Webhook, At: now, Stamp: s, Moves: j.Moves, ExpiresAt: h.State.ExpiresAt}
@@ -51,15 +56,20 @@ func (c codec) encode(op Op, h store.Handed, s stamp) (w Write, err error) {
 		return w, err
 	}
 	if op == OpSet {
-		if hasPayload(h) {
+		if c.hasPayload(h) {
 			w.Payload = []byte{1}
 		}
-		return w, nil
+		if c.history && j.Request.LostCredentials() {
+			w.Job, err = c.marshal(j.ID, "job", j)
+		}
+		return w, err
 	}
-	if j.HasKey() && h.State.RedrivenAs.IsZero() && h.Snapshot().KeyHold(now) == job.KeyHeld {
+	hold := h.Snapshot().KeyHold(now)
+	hasKey := hold == job.KeyHeld || (c.history && hold == job.KeyHeldForRepeats)
+	if j.HasKey() && h.State.RedrivenAs.IsZero() && hasKey {
 		w.Key = KeyName(j.Request.Key().Hash())
 	}
-	if w.Job, err = c.marshal(j.ID, "job", j); err == nil && hasPayload(h) {
+	if w.Job, err = c.marshal(j.ID, "job", j); err == nil && h.Payload != nil && c.hasPayload(h) {
 		w.Payload, err = c.seal(j.ID, "payload", h.Payload)
 	}
 	return w, err
@@ -68,9 +78,11 @@ func (c codec) encode(op Op, h store.Handed, s stamp) (w Write, err error) {
 // arrayOfOne is the first byte of a CBOR array with one element. Releases up to v0.10.0 wrap some jobs in one or two such arrays.
 const arrayOfOne = 0x81
 
-// hasPayload reports whether the store keeps a whole response body for the job's webhook.
-func hasPayload(h store.Handed) bool {
-	return h.State.Result != nil && h.State.Result.Truncated && (h.Webhook.State == job.WebhookPending || h.Webhook.State.Owable())
+// hasPayload reports whether a copy includes the whole response body, which the store keeps apart from the state.
+func (c codec) hasPayload(h store.Handed) bool {
+	undelivered := h.Webhook.State == job.WebhookPending || h.Webhook.State.Owable()
+	forWebhook := h.State.Result != nil && h.State.Result.Truncated && undelivered
+	return forWebhook || (c.history && h.State.Result.KeptWhole())
 }
 
 func (c codec) marshal(id job.ID, field string, v any) ([]byte, error) {
@@ -95,6 +107,8 @@ func (c codec) unmarshal(id job.ID, field string, stored []byte, v any) error {
 // Copy is a copy as it was read from its place.
 type Copy struct {
 	store.Handed
+	// KeptKey replaces Handed if the job was deleted for room, and has left only its idempotency key.
+	KeptKey  *store.KeptKey
 	progress progress
 	size     int
 }
@@ -112,6 +126,10 @@ func (r *Replicator) Decode(rows []Row) (copies []Copy, unreadable []error) {
 }
 
 func (c codec) decode(row Row) (got Copy, err error) {
+	if len(row.Job) == 0 && c.history {
+		got.KeptKey = &store.KeptKey{ID: row.ID}
+		return got, c.unmarshal(row.ID, keptKeyField, row.State, got.KeptKey)
+	}
 	var p progress
 	got.Job = new(job.Job)
 	if err := c.unmarshal(row.ID, "job", row.Job, got.Job); err != nil {
@@ -130,4 +148,19 @@ func (c codec) decode(row Row) (got Copy, err error) {
 		got.Payload, err = c.open(row.ID, "payload", row.Payload)
 	}
 	return got, err
+}
+
+// DecodeState decodes only the state of a row, which needs no job. A kept key has none.
+func (r *Replicator) DecodeState(row Row) (job.State, error) {
+	var p progress
+	err := r.codec.unmarshal(row.ID, "state", row.State, &p)
+	return p.State, err
+}
+
+// ID returns the ID of the copy's job.
+func (c Copy) ID() job.ID {
+	if c.KeptKey != nil {
+		return c.KeptKey.ID
+	}
+	return c.Job.ID
 }

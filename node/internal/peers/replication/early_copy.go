@@ -18,7 +18,7 @@ func (r *Replicator) CopyEarly(ctx context.Context, s *job.Snapshot, claim early
 	if claim.Key != "" {
 		arg, _ = json.Marshal([]string{claim.Key, claim.Value, strconv.FormatInt(claim.TTL.Milliseconds(), 10), claim.Marker}) // cannot fail
 	}
-	cannotClaim := arg != nil && (!r.traits.Shared || in.claimsApart.Load())
+	cannotClaim := arg != nil && (r.shared == nil || in.claimsApart.Load())
 	if !isCopied(s.Job) || cannotClaim || ticket.Enter(bulk.Copy) != nil {
 		return nil
 	}
@@ -27,7 +27,7 @@ func (r *Replicator) CopyEarly(ctx context.Context, s *job.Snapshot, claim early
 	if ticket.Leave(bulk.Copy); c == nil { // the insert reports why
 		return nil
 	}
-	if c.done.Wait(); c.outcome == outcomeUnclaimed || c.outcome == outcomeApart {
+	if c.await(); c.outcome == outcomeUnclaimed || c.outcome == outcomeApart {
 		in.claimsApart.CompareAndSwap(false, c.outcome == outcomeApart)
 		c.unlock()
 		return nil

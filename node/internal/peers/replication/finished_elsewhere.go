@@ -20,6 +20,9 @@ type pendingWork struct {
 	ID string `json:"id"`
 	// WebhookAt is when the copy was written, in Unix ms, if only its webhook is left.
 	WebhookAt int64 `json:"webhook_at,omitzero"`
+	// Version is set for a copy at a holder. A handoff changes the copies at two holders, and one of them can miss it.
+	// A peer that has this version or a later one has taken the work on.
+	Version *int `json:"version,omitzero"`
 }
 
 func (c Copy) pending() pendingWork {
@@ -32,6 +35,9 @@ func (c Copy) pending() pendingWork {
 
 // doneIn reports whether a stored job has done the work. A webhook that was pending after its delivery is a redelivery.
 func (w pendingWork) doneIn(s job.Snapshot) bool {
+	if w.Version != nil && s.Job.Moves >= *w.Version {
+		return true
+	}
 	if w.WebhookAt != 0 {
 		return s.Webhook.DeliveredAt > w.WebhookAt
 	}
@@ -49,42 +55,42 @@ func (r *Replicator) doneHere(ctx context.Context, work []pendingWork) (ids []st
 	return ids
 }
 
-// passOnDone moves the copies whose work a peer has done to that peer's inbox, and returns the others.
-func (r *Replicator) passOnDone(ctx context.Context, copies []Copy, silent map[string]bool) ([]Copy, error) {
+// withoutDone returns the copies whose work no peer has done or taken on, and the others by the ID of that peer.
+func (r *Replicator) withoutDone(
+	ctx context.Context, copies []Copy, silent map[string]bool,
+) (rest []Copy, atPeers map[string][]store.Handed, _ error) {
 	var work []pendingWork
 	for _, c := range copies {
-		if !c.Finished() {
-			work = append(work, c.pending())
+		if c.Finished() {
+			continue
 		}
+		w := c.pending()
+		if r.shared == nil {
+			w.Version = new(c.Job.Moves)
+		}
+		work = append(work, w)
 	}
 	if len(work) == 0 || r.node.Peers == nil {
-		return copies, nil
+		return copies, nil, nil
 	}
-	doneAt, err := r.doneAtPeers(ctx, work, silent)
+	peerOf, err := r.doneAtPeers(ctx, work, silent)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	for peer, ids := range doneAt {
-		var done []store.Handed
-		var rest []Copy
-		for _, c := range copies {
-			if slices.Contains(ids, c.Job.ID.String()) {
-				done = append(done, c.Handed)
-			} else {
-				rest = append(rest, c)
-			}
+	atPeers = make(map[string][]store.Handed)
+	for _, c := range copies {
+		if peer := peerOf[c.Job.ID.String()]; peer != "" {
+			atPeers[peer] = append(atPeers[peer], c.Handed)
+		} else {
+			rest = append(rest, c)
 		}
-		if err := r.passOn(ctx, peer, done); err != nil {
-			return nil, err
-		}
-		copies = rest
 	}
-	return copies, ctx.Err()
+	return rest, atPeers, ctx.Err()
 }
 
-// doneAtPeers returns the IDs of the work that each peer has done. It skips the peers in silent, and adds those that do not
+// doneAtPeers returns the peer that has done each piece of work, by job ID. It skips the peers in silent, and adds those that do not
 // respond, so that a peer that hangs delays only one page of an inbox.
-func (r *Replicator) doneAtPeers(ctx context.Context, work []pendingWork, silent map[string]bool) (map[string][]string, error) {
+func (r *Replicator) doneAtPeers(ctx context.Context, work []pendingWork, silent map[string]bool) (map[string]string, error) {
 	peers, err := r.group.Others(ctx)
 	if err != nil {
 		return nil, err
@@ -102,12 +108,14 @@ func (r *Replicator) doneAtPeers(ctx context.Context, work []pendingWork, silent
 	if err := asking.Wait(); err != nil {
 		return nil, err
 	}
-	done := make(map[string][]string)
+	done := make(map[string]string)
 	for i, peer := range peers {
 		if responses[i] == nil {
 			silent[peer.ID] = true
-		} else if len(responses[i].Done) > 0 {
-			done[peer.ID] = responses[i].Done
+			continue
+		}
+		for _, id := range responses[i].Done {
+			done[id] = peer.ID
 		}
 	}
 	return done, nil

@@ -16,18 +16,24 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
+// copyWait is how long a new job waits for a holder to respond to a batch, and again for each batchBytes of its size.
+const copyWait = 300 * time.Millisecond
+
 // inserter batches the copies of new jobs.
 type inserter struct {
 	writer
 	wake chan struct{}
 	// early holds the *newCopy of each job ID from CopyEarly until the insert.
 	early sync.Map
+	// sentAt is when the batch in flight was sent, or else when the oldest waiting copy arrived, in Unix ns.
+	sentAt atomic.Int64
 	// claimsApart is set once a script could not reach a claim's key, as in a Valkey Cluster.
 	claimsApart atomic.Bool
 
 	mu      sync.Mutex // guards the fields below
 	waiting []*newCopy
 	stopped bool
+	busy    bool // copies are waiting or in flight
 	// jobs and keys hold the inserts in progress. A job has the epoch in which its insert began, and a key's channel is closed when
 	// its insert ends.
 	jobs map[job.ID]int64
@@ -46,14 +52,20 @@ func (in *inserter) init() {
 type newCopy struct {
 	Write
 	unlock  func()
-	decides bool // the job is stored only after the reply
-	done    sync.WaitGroup
+	decides bool          // the job is stored only after the reply
+	done    chan struct{} // closed after the reply; nil if the copy was not sent
 	// The fields below may be read after done.
 	outcome    Outcome // empty without a reply
 	confirmed  bool    // Valkey has the copy
 	replicated bool    // and will keep it
 	refused    bool    // the copy is too large for Valkey
 	duplicate  job.ID  // the job that has the idempotency key, or zero
+}
+
+func (c *newCopy) await() {
+	if c.done != nil {
+		<-c.done
+	}
 }
 
 type demandKey struct{}
@@ -86,15 +98,21 @@ func (r *Replicator) insert(
 			return store.Inserted{Holder: holder}, err
 		}
 	}
+	var late bool
 	defer func() {
-		if c.unlock(); err != nil {
+		if late {
+			go func() { c.await(); c.unlock() }() // no update may overtake the copy
+			return
+		}
+		c.unlock()
+		if err != nil {
 			r.awaitDeletion(ctx, c)
 		}
 	}()
 	if c.decides {
 		r.awaitClaim(c, j)
 		if !c.duplicate.IsZero() {
-			return duplicateOf(r.holderOfKey(ctx, c.duplicate))
+			return duplicateOf(r.shared.original(ctx, c.duplicate))
 		}
 		if demanded && !c.replicated {
 			r.withdraw(c, h) // the copy may have arrived after all
@@ -103,9 +121,15 @@ func (r *Replicator) insert(
 	}
 	got, err = local(d)
 	if !j.RedriveOf.IsZero() {
-		r.markChanged(j.RedriveOf) // the insert has set its RedrivenAs
+		r.Changed(ctx, []job.ID{j.RedriveOf}) // the insert has set its RedrivenAs, which prevents a second redrive
 	}
-	switch c.done.Wait(); {
+	late = err == nil && got.Holder == nil && r.isLate(c)
+	if late {
+		r.markMissing(j.ID, true)
+		return got, nil
+	}
+	c.await()
+	switch {
 	case err != nil:
 		r.withdraw(c, h)
 	case got.Holder != nil:
@@ -119,14 +143,31 @@ func (r *Replicator) insert(
 	return got, err
 }
 
+// isLate waits for the reply from a holder, and reports whether the job must be accepted without it. A member that
+// hangs must not delay the clients of another.
+func (r *Replicator) isLate(c *newCopy) bool {
+	if r.shared != nil || c.done == nil || chans.Poll(c.done) {
+		return false
+	}
+	waited := time.Since(time.Unix(0, r.inserter.sentAt.Load()))
+	timer := time.NewTimer(copyWait*time.Duration(1+c.Size()/batchBytes) - waited)
+	defer timer.Stop()
+	select {
+	case <-c.done:
+		return false
+	case <-timer.C:
+		return true
+	}
+}
+
 // awaitClaim waits for the reply to opClaim. If the key belongs to a job that j supersedes, it sends the copy again to
 // take the key. That happens while the copy of a rerun's original is in another node's name.
 func (r *Replicator) awaitClaim(c *newCopy, j *job.Job) {
-	c.done.Wait()
+	c.await()
 	if !c.duplicate.IsZero() && j.Supersedes(c.duplicate) {
 		c.Op, c.outcome, c.duplicate = OpAdd, "", job.ID{}
 		r.inserter.enqueue(c)
-		c.done.Wait()
+		c.await()
 	}
 }
 
@@ -157,7 +198,7 @@ func (r *Replicator) beginInsert(ctx context.Context, h store.Handed, decides bo
 			return nil, got.Holder, err
 		}
 	}
-	shared := r.traits.Shared
+	shared := r.shared != nil
 	c, op := &newCopy{unlock: unlock, decides: decides || shared && !r.lease.view.Load().alone()}, OpAdd
 	if c.decides && shared {
 		op = opClaim
@@ -181,7 +222,7 @@ func duplicateOf(h store.Holder, err error) (store.Inserted, error) {
 
 // notReplicated returns the fault for a request that demands a copy and cannot get one.
 func (r *Replicator) notReplicated(refused bool) error {
-	why := r.traits.Name + " has not confirmed the copy"
+	why := r.place.Name() + " has not confirmed the copy"
 	if state := r.state(); state != healthy {
 		why = "the state of replication is " + state.String()
 	} else if refused {
@@ -235,8 +276,12 @@ func (in *inserter) enqueue(c *newCopy) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if !in.stopped {
-		c.done.Add(1)
+		c.done = make(chan struct{})
 		in.waiting = append(in.waiting, c)
+		if !in.busy {
+			in.busy = true
+			in.sentAt.Store(time.Now().UnixNano())
+		}
 		chans.Notify(in.wake)
 	}
 }
@@ -256,8 +301,12 @@ func (r *Replicator) insertLoop(ctx context.Context) {
 		in.waiting, in.stopped = nil, stopped
 		in.mu.Unlock()
 		for len(waiting) > 0 {
+			in.sentAt.Store(time.Now().UnixNano())
 			waiting = waiting[r.sendNew(ctx, waiting):]
 		}
+		in.mu.Lock()
+		in.busy = len(in.waiting) > 0
+		in.mu.Unlock()
 	}
 }
 
@@ -282,7 +331,7 @@ func (r *Replicator) sendNew(ctx context.Context, waiting []*newCopy) int {
 		default:
 			c.duplicate, _ = job.ParseID(string(c.outcome))
 		}
-		c.done.Done()
+		close(c.done)
 	}
 	return len(batch)
 }

@@ -3,11 +3,11 @@ package replication
 import (
 	"context"
 	"errors"
-	"sync"
+	"math"
 	"sync/atomic"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -23,12 +23,18 @@ type lease struct {
 	// checkedAt is Replicator.CheckedAt in Unix ms, and undropped holds the taken jobs that the node still had then.
 	checkedAt atomic.Int64
 	undropped atomic.Pointer[map[job.ID]bool]
-	// overruled is set once Valkey has rejected a write to a copy that has moved. That may precede the view which counts taken jobs.
+	// overruled is set once the place has rejected a write to a copy that has moved. That may precede the view which counts taken jobs.
 	overruled atomic.Bool
 	// predecessor is the token of the previous process on the local store, which cannot be running any more.
 	predecessor string
 
-	mu sync.Mutex // serializes renewals and guards the fields below
+	// loaded is Lease.Loaded.
+	loaded string
+	// lostAt is when the node lost contact with its place, in Unix ms. Later jobs have no copy until it is back.
+	lostAt atomic.Int64
+	hurry  chan struct{} // capacity 1; requests a renewal
+
+	sem chan struct{} // a one-slot semaphore that serializes renewals and guards the field below
 	// inherited holds the checkpoints that the lease had before this process. They apply once the inbox is empty.
 	inherited []stamp
 }
@@ -56,22 +62,36 @@ func (r *Replicator) interval() time.Duration { return min(time.Second, r.cfg.Ta
 // staleAfter returns the age, in ms, from which a lease suggests that its node is gone.
 func (r *Replicator) staleAfter() int64 { return 3 * r.interval().Milliseconds() }
 
-// renewLoop renews the lease until ctx ends. It tries more often while Valkey is unavailable, because jobs get no copy until then.
+// renewLoop renews the lease until ctx ends. It tries more often while the place is unavailable, because jobs get no copy until then.
 func (r *Replicator) renewLoop(ctx context.Context) {
-	last := time.Now()
-	for ctxtime.Sleep(ctx, r.interval()/5) {
-		if r.state() == unavailable || time.Since(last) >= r.interval() {
-			last = time.Now()
-			_ = r.renew(ctx) // renew logs the failure
+	for last := time.Now(); ; {
+		pause := r.interval() - time.Since(last)
+		if r.state() == unavailable {
+			pause = r.interval() / 5
 		}
+		select {
+		case <-time.After(pause):
+		case <-r.lease.hurry:
+		case <-ctx.Done():
+			return
+		}
+		last = time.Now()
+		_ = r.renew(ctx) // renew logs the failure
 	}
 }
+
+// Hurry requests a renewal, because the place has changed or returned.
+func (r *Replicator) Hurry() { chans.Notify(r.lease.hurry) }
 
 // renew renews the lease and sets the state.
 func (r *Replicator) renew(ctx context.Context) error {
 	l := &r.lease
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	select {
+	case l.sem <- struct{}{}:
+		defer func() { <-l.sem }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	if l.ended.Load() {
 		return errUnavailable
 	}
@@ -96,14 +116,15 @@ func (r *Replicator) renew(ctx context.Context) error {
 	}
 	if err == nil {
 		r.setState(p.state())
+		chans.Notify(r.resync.wake)
 	} else if ctx.Err() == nil {
-		r.setState(unavailable, err)
+		r.setState(stateAfter(err), err)
 	}
 	return err
 }
 
 // applyRenewal publishes the view of a renewal. It schedules a resync if Valkey has lost, or may have evicted, any of the node's
-// writes. confirmed holds the writers' counters from before the renewal. The caller must hold the lease's mutex.
+// writes. confirmed holds the writers' counters from before the renewal. The caller must hold the lease's semaphore.
 func (r *Replicator) applyRenewal(renewal Renewal, confirmed [2]int64) {
 	l, p := &r.lease, &leaseView{Renewal: renewal}
 	last, lost := l.view.Load(), p.Fresh
@@ -114,12 +135,17 @@ func (r *Replicator) applyRenewal(renewal Renewal, confirmed [2]int64) {
 		}
 	}
 	p.completeAt, p.since = last.completeAt, last.since
-	if lost && last.Now > 0 {
-		r.cfg.Logger.Warn(r.traits.Name + " has lost writes or the lease was revoked; copying all jobs again")
+	if lost && last.Now > 0 && r.shared != nil { // a new holder is no news
+		r.cfg.Logger.Warn(r.place.Name() + " has lost writes or the lease was revoked; copying all jobs again")
 		p.completeAt = p.Now + r.staleAfter()
 	}
-	if lost || p.keepsCopies() && !last.keepsCopies() {
-		r.resync.due.Store(true)
+	switch {
+	case p.Intact && last.Now == 0: // only the unfinished jobs need the pass that is due since the start
+	case lost, p.keepsCopies() && !last.keepsCopies():
+		r.resync.request()
+	}
+	if p.Fresh && !p.Continued && p.Inbox > 0 {
+		r.resync.comparedAt.Store(math.MaxInt64)
 	}
 	if l.interrupted.Swap(false) || lost || p.Now-last.Now > r.staleAfter()+replicaWait.Milliseconds() {
 		p.since = p.Now
@@ -140,9 +166,10 @@ func (r *Replicator) confirmedCounters() [2]int64 {
 }
 
 // describeLease returns the argument of a renewal. It has no checkpoints while the lease has some that this process has
-// yet to inherit. The caller must hold the lease's mutex.
+// yet to inherit. The caller must hold the lease's semaphore.
 func (r *Replicator) describeLease() Lease {
 	l := Lease{Token: r.token, Predecessor: r.lease.predecessor, LastRenewal: r.lease.view.Load().Now}
+	l.Loaded, l.InSync = r.lease.loaded, r.inSync()
 	if len(r.lease.inherited) == 0 {
 		l.Checkpoints = r.checkpoints.text()
 	}

@@ -14,22 +14,21 @@ import (
 // Get returns a job from its copy, or store.ErrNotFound. Other errors are faults.
 func (r *Replicator) Get(ctx context.Context, id job.ID) (job.Snapshot, error) {
 	c, err := r.group.Get(ctx, id, false)
+	if c.KeptKey != nil {
+		err = store.ErrNotFound
+	}
 	return c.Snapshot(), err
 }
 
 // Orphan returns a job from its copy if no running node has the job: its node is gone, or has yet to adopt it.
 func (r *Replicator) Orphan(ctx context.Context, id job.ID) (job.Snapshot, bool) {
 	c, err := r.group.Get(ctx, id, true)
-	return c.Snapshot(), err == nil
+	return c.Snapshot(), err == nil && c.KeptKey == nil
 }
 
 // NeverCopied returns the part of a former node's work that has no copy and has not been taken from that node.
 func (r *Replicator) NeverCopied(ctx context.Context, node string, work []store.Handed) (rest []store.Handed, _ error) {
-	ids := make([]job.ID, len(work))
-	for i, h := range work {
-		ids[i] = h.Job.ID
-	}
-	copied, err := r.group.WereCopied(ctx, node, ids)
+	copied, err := r.group.WereCopied(ctx, node, idsOf(work))
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +78,7 @@ func (r *Replicator) Confirm(_ context.Context, id job.ID) error {
 	if r.state().reachable() {
 		r.inserter.enqueue(c) // concurrent callers share a round trip
 	}
-	if c.done.Wait(); !c.replicated {
+	if c.await(); !c.replicated {
 		return r.notReplicated(r.refusals.waits(id))
 	}
 	return nil
@@ -96,7 +95,7 @@ func (r *Replicator) ConfirmCancelled(ctx context.Context, j *job.Job) error {
 		left, err := r.place.Left(ctx, j.ID)
 		confirmed = !left && err == nil
 	}
-	if confirmed && r.mayLeave {
+	if confirmed && (r.shared == nil || r.shared.hasRegions()) {
 		// deleteIfElsewhere may have run since the cancellation. It deletes the job before the entry in the taken list, so this check
 		// must come last.
 		_, err := r.cfg.Local.Get(ctx, j.ID)
@@ -118,7 +117,7 @@ func (r *Replicator) ConfirmOutcomes(ctx context.Context, ended []job.ID) bool {
 	if err == nil && r.resync.due.Load() {
 		err = r.update(ctx, ended) // markChanged may have skipped them
 	}
-	if err == nil && r.state() != replicasBehind {
+	if state := r.state(); state == noHolder || (err == nil && state != replicasBehind) {
 		return true
 	}
 	return !slices.ContainsFunc(ended, func(id job.ID) bool { return !r.acceptedWithoutCopy(ctx, id) })

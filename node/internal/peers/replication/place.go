@@ -7,11 +7,13 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // Place keeps this node's copies. Valkey and package holder implement it. Its methods may be called concurrently.
 type Place interface {
-	Traits() Traits
+	// Name is for messages, as in "valkey is unavailable".
+	Name() string
 	// Renew takes or renews the node's lease. It returns ErrNoHolder, ErrInUse, ErrSuperseded or ErrOtherCluster if
 	// that is the reason of a failure.
 	Renew(ctx context.Context, l Lease) (Renewal, error)
@@ -33,8 +35,17 @@ type Place interface {
 	ClearTaken(ctx context.Context, entries []Version) error
 	// Left reports whether a job was taken by a node that never sees an outcome which this node writes.
 	Left(ctx context.Context, id job.ID) (bool, error)
-	// Gave ends this node's copies of jobs that a peer now has.
-	Gave(ctx context.Context, peer string, jobs []Version) error
+}
+
+// sharedPlace is a Place to which all nodes write. It knows every idempotency key, and the latest version of every job.
+// Its room is memory, so it keeps a finished job only for the minimum retention. It may lose its taken lists.
+type sharedPlace interface {
+	// gave moves the copies of jobs that a peer now has to that peer's inbox, unless the peer has claimed them.
+	gave(ctx context.Context, peer string, jobs []Version) error
+	// original describes the job that opClaim has reported.
+	original(ctx context.Context, id job.ID) (store.Holder, error)
+	// hasRegions reports whether Place.Left can be true.
+	hasRegions() bool
 }
 
 // Group reads and takes over the copies of other nodes. It may work while the Place does not. Its methods may be
@@ -64,15 +75,6 @@ type Group interface {
 	WereCopied(ctx context.Context, node string, ids []job.ID) ([]bool, error)
 }
 
-// Traits are the differences between places that the Replicator must know.
-type Traits struct {
-	// Name is for messages, as in "valkey is unavailable".
-	Name string
-	// Shared means that all nodes write to the same place, which therefore knows every idempotency key and the latest
-	// version of every job. It may also lose its taken lists.
-	Shared bool
-}
-
 // The errors of a Place.
 var (
 	// ErrNoHolder means that no running process has the node's copies, so none can take its jobs over.
@@ -94,6 +96,21 @@ type Lease struct {
 	LastRenewal int64 `cbor:"3,keyasint,omitzero"`
 	// Checkpoints is kept for a process on an empty disk, unless it is "".
 	Checkpoints string `cbor:"4,keyasint,omitzero"`
+	// InSync means that the place has the current state of every job, apart from the last few milliseconds.
+	InSync bool `cbor:"5,keyasint,omitzero"`
+	// Loaded holds the checkpoints that the store had at the start. Only the first renewal at a place needs it.
+	Loaded string `cbor:"6,keyasint,omitzero"`
+}
+
+// Continues reports whether the process has the store that wrote some checkpoints, and no older state of that store.
+func (l Lease) Continues(written string) bool {
+	loaded, wanted := checkpoints{list: parseCheckpoints(l.Loaded)}, parseCheckpoints(written)
+	if len(wanted) == 0 {
+		return false
+	}
+	last := wanted[len(wanted)-1]
+	i := loaded.index(last.Process)
+	return i >= 0 && loaded.list[i].Epoch >= last.Epoch
 }
 
 // Renewal is the result of a renewal. Its times are in Unix ms, on the clock of the place.
@@ -109,6 +126,10 @@ type Renewal struct {
 	Taken int `cbor:"6,keyasint,omitzero"`
 	// Full means that new copies are rejected.
 	Full bool `cbor:"7,keyasint,omitzero"`
+	// Continued means that this process has the same store as the previous one, and Intact that the previous one has
+	// also released its lease in sync. Only a holder knows either.
+	Continued bool `cbor:"8,keyasint,omitzero"`
+	Intact    bool `cbor:"9,keyasint,omitzero"`
 
 	// Only Valkey sets the other fields.
 
@@ -170,7 +191,8 @@ type Write struct {
 	Keep int64 `cbor:"4,keyasint,omitzero"`
 	// Key is KeyName of the idempotency key, or empty if the job has none.
 	Key string `cbor:"5,keyasint,omitzero"`
-	// For OpSet, Job is empty, and any Payload means that the copy must already have one.
+	// For OpSet, Job is empty unless it has changed, and any Payload means that the copy must already have one. An OpPut
+	// without Job leaves only the record of an idempotency key.
 	Job     []byte `cbor:"6,keyasint,omitempty"`
 	State   []byte `cbor:"7,keyasint,omitempty"`
 	Payload []byte `cbor:"8,keyasint,omitempty"`

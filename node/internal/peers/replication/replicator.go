@@ -73,12 +73,16 @@ type Node struct {
 	Census Census
 	// Announce is called with adopted jobs before they are stored. It is nil without a cluster.
 	Announce func(ctx context.Context, jobs []store.Handed)
+	// AnnounceKeys is Announce for kept keys.
+	AnnounceKeys func(ctx context.Context, keys []store.KeptKey)
 	// Interrupted gets the adopted jobs whose attempt was in flight.
 	Interrupted recovery.Reporter
 	// Restore is called at the start and before each adoption, which fails with it. It may be nil.
 	Restore func(ctx context.Context) error
 	// Imported is called for each finished job that was stored from its copy. It may be nil.
 	Imported func(*job.Job)
+	// MayRun reports whether a stored job is known not to have been taken over. It is nil with Valkey.
+	MayRun func(ctx context.Context, id job.ID) bool
 	// Deleted reports whether a client has deleted a job while another node held its copy. It may be nil.
 	Deleted func(id job.ID) bool
 }
@@ -89,13 +93,9 @@ type Replicator struct {
 	node   Node
 	place  Place
 	group  Group
-	traits Traits
-	// holderOfKey describes the job that a shared place has reported for an idempotency key.
-	holderOfKey func(context.Context, job.ID) (store.Holder, error)
-	// mayLeave is set if Place.Left can be true.
-	mayLeave bool
-	codec    codec
-	token    string // identifies this process
+	shared sharedPlace // place, or nil if that is a holder
+	codec  codec
+	token  string // identifies this process
 
 	lease       lease
 	inserter    inserter
@@ -118,14 +118,16 @@ type Replicator struct {
 
 // New returns a Replicator that has not contacted its place yet.
 func New(c Config, p Place, g Group) (*Replicator, error) {
-	r := &Replicator{cfg: c, place: p, group: g, traits: p.Traits(), token: rand.Text()[:tokenLength], stop: func() {}}
-	r.mayLeave = !r.traits.Shared
+	r := &Replicator{cfg: c, place: p, group: g, token: rand.Text()[:tokenLength], stop: func() {}}
+	r.shared, _ = p.(sharedPlace)
+	r.lease.sem, r.lease.hurry, r.resync.wake = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	r.superseded, r.markSuperseded = context.WithCancel(context.Background())
 	r.inserter.init()
 	r.updater.init()
 	r.lease.view.Store(new(leaseView))
 	var err error
 	r.codec, err = newCodec(c.Keys)
+	r.codec.history = r.shared == nil
 	return r, err
 }
 
@@ -136,6 +138,7 @@ func (r *Replicator) Start(ctx context.Context, node Node) error {
 	r.node = node
 	r.registerMetrics()
 	r.resync.due.Store(true)
+	r.lease.lostAt.Store(time.Now().UnixMilli())
 	r.loadCheckpoints(ctx)
 	err := r.acquire(ctx)
 	if errors.Is(err, ErrOtherCluster) {
@@ -150,15 +153,17 @@ func (r *Replicator) Start(ctx context.Context, node Node) error {
 		ctxtime.Every(background, r.interval(), func(ctx context.Context) { r.logFailure(ctx, r.checkpoint(ctx)) })
 	})
 	var compared bool
-	if err == nil {
+	if err == nil && !r.lease.view.Load().Continued {
 		limited, cancel := context.WithTimeout(ctx, startWait)
 		defer cancel()
 		r.logFailure(ctx, r.restore(limited))
 		// The comparison finds the taken jobs even if Valkey has lost their list.
 		compared = r.copyUnfinished(limited) == nil
+	}
+	if err == nil {
 		err = r.dropTaken(ctx, false)
 	}
-	if err != nil {
+	if err != nil && r.shared != nil { // with a holder, the jobs wait until the node has asked its peers
 		r.cfg.Logger.Warn("starting without a lease: jobs that another node has taken over may run twice", "error", err)
 	}
 	r.running.Go(func() { r.resyncLoop(background, compared) })
@@ -185,7 +190,7 @@ func (r *Replicator) Run(ctx context.Context) error {
 
 // logFailure logs an error of background work, which is tried again anyway.
 func (r *Replicator) logFailure(ctx context.Context, err error) {
-	if err == nil || ctx.Err() != nil || errors.Is(err, errUnavailable) {
+	if err == nil || ctx.Err() != nil || errors.Is(err, errUnavailable) || errors.Is(err, ErrNoHolder) {
 		return
 	}
 	if _, ok := r.failureLog.Allow(time.Minute); ok {

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"math"
 	"sync/atomic"
+	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/digests"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -16,28 +18,36 @@ import (
 type resync struct {
 	// due asks for a pass as soon as Valkey is reachable, and overflowed for one as soon as Valkey accepts new copies.
 	due, overflowed atomic.Bool
+	// historyDue extends that pass to the finished jobs. passing is set during any part of a pass.
+	historyDue, passing atomic.Bool
+	// comparedAt is when a pass has shown which jobs of an older store have ended since, in Unix ms.
+	comparedAt atomic.Int64
+	wake       chan struct{} // capacity 1; signals a renewal
 	// checking is set while a pass is at the jobs with work left, and checked counts those that it has sent.
 	checking atomic.Bool
 	checked  atomic.Int64
+}
+
+// request asks for a pass over all jobs.
+func (s *resync) request() {
+	s.historyDue.Store(true)
+	s.due.Store(true)
 }
 
 // resyncLoop makes the passes that are due, and copies the jobs that have no copy, until ctx ends. If started is set, Start has
 // made the first part of a pass.
 func (r *Replicator) resyncLoop(ctx context.Context, started bool) {
 	s := &r.resync
-	for range ctxtime.Rounds(ctx, r.interval()/5) {
+	for chans.Await(ctx, s.wake) {
 		var err error
 		if state := r.state(); state.reachable() && s.due.Load() || state.takesCopies() && s.overflowed.Load() {
 			err, started = r.copyUnfinished(ctx), true
 		}
 		if started && err == nil {
-			if err = errors.Join(r.deleteStrays(ctx), r.copyFinished(ctx)); err != nil {
-				s.due.Store(true)
-			} else {
-				r.cfg.Logger.Info("checked the copies of all jobs")
-			}
+			err = r.copyFinished(ctx)
 		}
 		started = false
+		s.passing.Store(false)
 		if err == nil && r.state().takesCopies() {
 			err = r.copyMissing(ctx)
 		}
@@ -51,18 +61,38 @@ func (r *Replicator) copyUnfinished(ctx context.Context) error {
 	s.checking.Store(true)
 	defer s.checking.Store(false)
 	defer s.checked.Store(0)
+	s.passing.Store(true)
 	s.due.Store(false)
-	s.overflowed.Store(false)
+	if s.overflowed.Swap(false) {
+		s.historyDue.Store(true)
+	}
+	uncompared := s.comparedAt.Load() == math.MaxInt64
 	err := r.updateAll(ctx, r.cfg.Local.Left(ctx), &s.checked)
 	if err != nil {
 		s.due.Store(true)
+	} else if uncompared {
+		s.comparedAt.Store(time.Now().UnixMilli())
 	}
 	return err
 }
 
-// copyFinished updates the copies of the jobs without work left that are within their minimum retention.
+// copyFinished is the second part of a pass. It updates the copies of the jobs without work left.
 func (r *Replicator) copyFinished(ctx context.Context) error {
-	return r.updateAll(ctx, digests.Recent(ctx, r.cfg.Local), new(atomic.Int64))
+	if !r.resync.historyDue.Swap(false) {
+		return nil
+	}
+	err := r.deleteStrays(ctx)
+	if err == nil && r.codec.history {
+		err = r.copyHistory(ctx)
+	} else if err == nil {
+		err = r.updateAll(ctx, digests.Recent(ctx, r.cfg.Local), new(atomic.Int64))
+	}
+	if err != nil {
+		r.resync.request()
+		return err
+	}
+	r.cfg.Logger.Info("checked the copies of all jobs")
+	return nil
 }
 
 // updateAll updates the copies of jobs in batches, and adds the size of each batch to sent.

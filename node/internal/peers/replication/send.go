@@ -26,7 +26,8 @@ func (r *Replicator) send(ctx context.Context, w *writer, batch []Write) (outcom
 	}
 	outcomes, confirmed, err = r.sendWithLease(ctx, w, batch)
 	if err != nil && ctx.Err() == nil {
-		r.setState(unavailable, err)
+		r.setState(stateAfter(err), err)
+		r.Hurry()
 	}
 	return outcomes, confirmed, err
 }
@@ -53,7 +54,7 @@ func (r *Replicator) sendOnce(ctx context.Context, w *writer, batch []Write) ([]
 	}
 	w.confirmed.Store(w.sent)
 	if len(outcomes) != len(batch) {
-		return nil, false, fmt.Errorf("%s returned %d outcomes for %d writes", r.traits.Name, len(outcomes), len(batch))
+		return nil, false, fmt.Errorf("%s returned %d outcomes for %d writes", r.place.Name(), len(outcomes), len(batch))
 	}
 	return outcomes, confirmed, nil
 }

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"errors"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -15,6 +16,7 @@ type state int32
 const (
 	starting state = iota
 	unavailable
+	noHolder // see ErrNoHolder
 	released // the process has given up or lost its lease for good
 	full
 	replicasBehind
@@ -24,7 +26,9 @@ const (
 )
 
 func (s state) String() string {
-	return [...]string{"unavailable", "unavailable", "unavailable", "full", "replicas_behind", "evicting", "unverified", "ok"}[s]
+	return [...]string{
+		"unavailable", "unavailable", "no_holder", "unavailable", "full", "replicas_behind", "evicting", "unverified", "ok",
+	}[s]
 }
 
 // reachable reports whether the node can change the copies that exist.
@@ -49,6 +53,14 @@ func (p Renewal) state() (state, error) {
 	}
 }
 
+// stateAfter returns the state of a node whose call to its place has failed.
+func stateAfter(err error) state {
+	if errors.Is(err, ErrNoHolder) {
+		return noHolder
+	}
+	return unavailable
+}
+
 func (r *Replicator) state() state { return state(r.lease.state.Load()) }
 
 // setState sets the state and logs a change. cause may be nil.
@@ -59,10 +71,15 @@ func (r *Replicator) setState(s state, cause error) {
 	if !s.reachable() {
 		r.lease.interrupted.Store(true)
 	}
+	if r.state().reachable() && !s.reachable() {
+		r.lease.lostAt.Store(time.Now().UnixMilli())
+	}
 	switch old := state(r.lease.state.Swap(int32(s))); {
 	case old == s:
+	case s == noHolder:
+		r.cfg.Logger.Info("new jobs get no copy until a member can hold it")
 	case s == healthy:
-		r.cfg.Logger.Info("replicating jobs to "+r.traits.Name, "encrypted", len(r.cfg.Keys) > 0)
+		r.cfg.Logger.Info("replicating jobs to "+r.place.Name(), "encrypted", len(r.cfg.Keys) > 0)
 	case cause == nil:
 		r.cfg.Logger.Warn("new jobs are not replicated", "state", s.String())
 	default:
@@ -80,6 +97,20 @@ func (r *Replicator) Status() apiwire.Replication {
 		State: name, Encrypted: len(r.cfg.Keys) > 0, JobsWithoutCopy: r.withoutCopy(), UnreadableCopies: r.unreadableCopies(),
 		JobsToAdopt: r.lease.view.Load().Inbox,
 	}
+}
+
+// Checked reports whether the node has compared all jobs with their copies since its place last lost any.
+func (r *Replicator) Checked() bool {
+	s := &r.resync
+	return r.state().reachable() && !s.due.Load() && !s.historyDue.Load() && !s.passing.Load()
+}
+
+// inSync is Lease.InSync.
+func (r *Replicator) inSync() bool {
+	u := &r.updater
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return r.Checked() && !r.resync.overflowed.Load() && len(u.missing) == 0 && !u.behind
 }
 
 // withoutCopy returns the number of jobs with work left that have no copy. A job counts until a pending resync has checked it,

@@ -119,7 +119,7 @@ func (s *Store) Owe(ctx context.Context, id job.ID) (job.Entry, error) {
 func (s *Store) ClearFlushed(ctx context.Context) (int, error) {
 	n, err := s.Local.ClearFlushed(ctx)
 	if n > 0 {
-		s.r.resync.due.Store(true)
+		s.r.resync.request()
 	}
 	return n, err
 }
@@ -141,11 +141,21 @@ func (s *Store) Adopt(ctx context.Context, work []store.Handed) ([]store.Adoptio
 	return got, err
 }
 
+// Offer implements store.HandOff. It skips the work that another node may have taken over.
+func (s *Store) Offer(ctx context.Context, peer string, work []store.Handed) ([]store.Handed, error) {
+	if mayRun := s.r.node.MayRun; mayRun != nil {
+		work = slices.DeleteFunc(slices.Clone(work), func(h store.Handed) bool { return !mayRun(ctx, h.Job.ID) })
+	}
+	return s.Local.Offer(ctx, peer, work)
+}
+
 // Forget implements store.HandOff. It first passes on the copies that the peer has not claimed, so that a peer that is cut off from
 // Valkey does not leave them without one.
 func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) error {
-	if s.r.passOn(ctx, peer, work) != nil {
-		defer s.r.resync.due.Store(true) // the resync deletes the copies that the peer has not claimed by then
+	if s.r.shared == nil { // the peer has copied the jobs to its own holder
+		defer s.r.MarkChanged(idsOf(work))
+	} else if s.r.passOn(ctx, peer, work) != nil {
+		defer s.r.resync.request() // the resync deletes the copies that the peer has not claimed by then
 	}
 	return s.Local.Forget(ctx, peer, work)
 }
@@ -154,10 +164,16 @@ func (s *Store) Forget(ctx context.Context, peer string, work []store.Handed) er
 // Valkey, if that is reachable.
 func (r *Replicator) Changed(ctx context.Context, ids []job.ID) {
 	if !r.state().reachable() || r.update(ctx, ids) != nil {
-		for _, id := range ids {
-			r.markChanged(id)
-		}
+		r.MarkChanged(ids)
 	}
+}
+
+func idsOf(work []store.Handed) []job.ID {
+	ids := make([]job.ID, len(work))
+	for i, h := range work {
+		ids[i] = h.Job.ID
+	}
+	return ids
 }
 
 // isCopied reports whether a job gets a copy. A route's call without an idempotency key gets none, because a restart cancels it.
@@ -165,7 +181,7 @@ func isCopied(j *job.Job) bool {
 	return !j.EndsWithClient() && len(j.Request.Body) <= maxBodyBytes
 }
 
-// passOn ends the copies of jobs that were handed off to a peer.
+// passOn is sharedPlace.gave for any number of jobs.
 func (r *Replicator) passOn(ctx context.Context, peer string, work []store.Handed) error {
 	if !r.state().reachable() {
 		return errUnavailable
@@ -176,7 +192,7 @@ func (r *Replicator) passOn(ctx context.Context, peer string, work []store.Hande
 			jobs = append(jobs, Version{h.Job.ID, h.Job.Moves})
 			r.updater.copied(h.Job.ID)
 		}
-		if err := r.place.Gave(ctx, peer, jobs); err != nil {
+		if err := r.shared.gave(ctx, peer, jobs); err != nil {
 			return err
 		}
 	}

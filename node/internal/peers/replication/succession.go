@@ -25,6 +25,8 @@ const (
 	// startTries is how often Start tries to take the lease while Valkey times out. The first connection may be slow, and a start
 	// without Valkey can run jobs twice.
 	startTries = 3
+	// holderWait is how long Start waits for a holder, which may be starting too.
+	holderWait = 250 * time.Millisecond
 )
 
 var (
@@ -33,6 +35,11 @@ var (
 
 // acquire takes the lease. It waits until a running holder has released the lease, or has stopped renewing it.
 func (r *Replicator) acquire(ctx context.Context) error {
+	if r.shared == nil {
+		limited, cancel := context.WithTimeout(ctx, holderWait)
+		defer cancel()
+		return r.renew(limited)
+	}
 	began := time.Now()
 	for timeouts := 0; ; {
 		err := r.renew(ctx)
@@ -82,8 +89,9 @@ func (r *Replicator) Flush(deadline time.Time) {
 		if r.lease.ended.Load() {
 			err = r.bequeath(ctx)
 		}
-		if err != nil || r.withoutCopy() > 0 {
-			r.cfg.Logger.Warn("stopping with changes that "+r.traits.Name+" lacks", "jobs_without_copy", r.withoutCopy(), "error", err)
+		failed := err != nil && r.state() != noHolder
+		if failed || r.withoutCopy() > 0 {
+			r.cfg.Logger.Warn("stopping with changes that "+r.place.Name()+" lacks", "jobs_without_copy", r.withoutCopy(), "error", err)
 		}
 		r.logFailure(ctx, errors.Join(r.checkpoint(ctx), r.release(ctx)))
 	})
@@ -123,9 +131,10 @@ func (r *Replicator) release(ctx context.Context) error {
 		l.ended.Store(true)
 		return nil
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.sem <- struct{}{}
+	defer func() { <-l.sem }()
+	last := r.describeLease()
 	l.ended.Store(true)
 	l.state.Store(int32(released))
-	return r.place.Release(ctx, r.describeLease())
+	return r.place.Release(ctx, last)
 }

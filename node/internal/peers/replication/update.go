@@ -39,6 +39,8 @@ type updater struct {
 	// missing holds the jobs that have no copy. The value is true while the job has work left, and unfinished counts those.
 	missing    map[job.ID]bool
 	unfinished int
+	// behind is set from a round of copyChanged that has failed until one succeeds.
+	behind bool
 }
 
 func (u *updater) init() {
@@ -52,11 +54,18 @@ func (r *Replicator) markChanged(id job.ID) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(u.changed) >= maxTracked {
-		r.resync.due.Store(true)
+		r.resync.request()
 		return
 	}
 	if u.changed[id] = struct{}{}; len(u.changed) == 1 {
 		chans.Notify(u.wake)
+	}
+}
+
+// MarkChanged is Changed, but does not wait.
+func (r *Replicator) MarkChanged(ids []job.ID) {
+	for _, id := range ids {
+		r.markChanged(id)
 	}
 }
 
@@ -146,11 +155,16 @@ func (r *Replicator) updateLoop(ctx context.Context) {
 }
 
 // copyChanged updates the copies of all changed jobs. A job that was not sent stays marked.
-func (r *Replicator) copyChanged(ctx context.Context) error {
+func (r *Replicator) copyChanged(ctx context.Context) (err error) {
+	u := &r.updater
+	defer func() {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		u.behind = err != nil
+	}()
 	if !r.state().reachable() {
 		return errUnavailable
 	}
-	u := &r.updater
 	before := u.rounds.Load()
 	return r.exclusively(ctx, func() error {
 		if u.lastCopied > before { // a round that began after this call has sent its changes
@@ -244,12 +258,17 @@ func (r *Replicator) read(ctx context.Context, op Op, id job.ID) (Write, error) 
 	if err == nil && h.Finished() && (s.Job.Request.BatchLine != nil || s.Job.IsRecord()) {
 		op = OpPut // its end has removed the credentials from the job
 	}
-	if err == nil && op == OpPut && hasPayload(h) {
+	if err == nil && op == OpPut && r.codec.hasPayload(h) {
 		h.Payload, err = r.cfg.Local.Payload(ctx, id)
+		if errors.Is(err, store.ErrNotFound) && h.Finished() { // the result was cut to make room
+			err = nil
+		}
 	}
 	switch withdrawal, rejected := r.updater.rejected.Load(id); {
 	case errors.Is(err, store.ErrNotFound) && rejected:
 		return withdrawal.(Write), nil
+	case errors.Is(err, store.ErrNotFound) && r.codec.history:
+		return r.readKeptKey(ctx, id)
 	case errors.Is(err, store.ErrNotFound), err == nil && s.Job.Voided(s.State):
 		return Write{Op: OpDelete, ID: id}, nil
 	case errors.Is(err, store.ErrCorrupt), err == nil && !isCopied(s.Job):

@@ -82,7 +82,6 @@ func NewValkey(c Config, settings ValkeyConfig) (_ *Valkey, err error) {
 	if r.Replicator, err = New(c, valkeyPlace{r}, valkeyGroup{r}); err != nil {
 		return nil, err
 	}
-	r.holderOfKey, r.mayLeave = r.readOriginal, settings.Region != ""
 	if r.link, err = link.New(link.Config{Target: settings.Target, Timeout: callTimeout, Logger: c.Logger}); err != nil {
 		return nil, err
 	}

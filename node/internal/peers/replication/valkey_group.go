@@ -177,15 +177,3 @@ func (r *Valkey) decodePage(reply valkey.ValkeyMessage) (copies []Copy, unreadab
 	copies, unreadable = r.Decode(rows)
 	return copies, unreadable, err
 }
-
-// readOriginal describes a job outside the local store that has an idempotency key.
-func (r *Valkey) readOriginal(ctx context.Context, id job.ID) (store.Holder, error) {
-	c, err := r.readCopy(ctx, r.scripts.original, id.String())
-	switch {
-	case errors.Is(err, store.ErrNotFound): // it has just expired or was withdrawn, so a retry gets the key
-		return store.Holder{}, CopyUnreadable(nil)
-	case err != nil:
-		return store.Holder{}, err
-	}
-	return store.Holder{ID: id, Payload: c.Job.Request.Payload()}, nil
-}

@@ -23,7 +23,7 @@ var errPolicyHidden = errors.New("valkey does not show its maxmemory-policy: all
 // memoryWatch holds the latest reading of Valkey's memory.
 type memoryWatch struct {
 	last atomic.Pointer[serverMemory]
-	// at is the time of that reading, and writes holds the writers' counters of that time. The lease's mutex guards both.
+	// at is the time of that reading, and writes holds the writers' counters of that time. The lease's semaphore guards both.
 	at     time.Time
 	writes [2]int64
 }
@@ -36,7 +36,7 @@ type serverMemory struct {
 
 // checkMemory returns an error unless Valkey keeps all keys when it is full. The volatile policies would evict finished
 // jobs, with their idempotency keys, and the taken lists. A healthy node that writes no copies seldom reads the memory
-// again, unless its lease is fresh. The caller must hold the lease's mutex.
+// again, unless its lease is fresh. The caller must hold the lease's semaphore.
 func (r *Valkey) checkMemory(ctx context.Context, fresh bool) error {
 	const idleRenewals = 10
 	m, writes := &r.memory, r.confirmedCounters()

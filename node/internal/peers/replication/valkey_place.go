@@ -11,12 +11,15 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// valkeyPlace implements Place.
+// valkeyPlace implements Place and sharedPlace.
 type valkeyPlace struct{ r *Valkey }
 
-func (valkeyPlace) Traits() Traits { return Traits{Name: "valkey", Shared: true} }
+func (valkeyPlace) Name() string { return "valkey" }
+
+func (p valkeyPlace) hasRegions() bool { return p.r.settings.Region != "" }
 
 func (p valkeyPlace) Renew(ctx context.Context, l Lease) (Renewal, error) {
 	r := p.r
@@ -172,12 +175,22 @@ func (p valkeyPlace) Left(ctx context.Context, id job.ID) (bool, error) {
 	return left == 1, err
 }
 
-// Gave moves the copies to the peer's inbox, unless the peer has claimed them.
-func (p valkeyPlace) Gave(ctx context.Context, peer string, jobs []Version) error {
+func (p valkeyPlace) gave(ctx context.Context, peer string, jobs []Version) error {
 	args := []string{p.r.cfg.NodeID}
 	for _, j := range jobs {
 		args = append(args, j.ID.String(), peer, strconv.Itoa(j.Moves))
 	}
 	_, err := p.r.run(ctx, p.r.scripts.move, args...)
 	return err
+}
+
+func (p valkeyPlace) original(ctx context.Context, id job.ID) (store.Holder, error) {
+	c, err := p.r.readCopy(ctx, p.r.scripts.original, id.String())
+	switch {
+	case errors.Is(err, store.ErrNotFound): // it has just expired or was withdrawn, so a retry gets the key
+		return store.Holder{}, CopyUnreadable(nil)
+	case err != nil:
+		return store.Holder{}, err
+	}
+	return store.Holder{ID: id, Payload: c.Job.Request.Payload()}, nil
 }

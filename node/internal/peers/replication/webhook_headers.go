@@ -27,6 +27,6 @@ func (r *Replicator) refresh(ctx context.Context, ids []job.ID) error {
 // Recopy writes the whole copy of a job whose webhook is redelivered. If Valkey is unreachable, it leaves that to a resync.
 func (r *Replicator) Recopy(ctx context.Context, id job.ID) {
 	if !r.state().reachable() || r.exclusively(ctx, func() error { return r.writeCopies(ctx, OpPut, []job.ID{id}) }) != nil {
-		r.resync.due.Store(true)
+		r.resync.request()
 	}
 }

@@ -14,6 +14,9 @@ func (a *Agenda) failOverdue(ctx context.Context, d store.Due) result {
 	if err != nil {
 		return resultOf(err)
 	}
+	if a.Overdue != nil && !a.Overdue(s.Job, time.Now()) {
+		return result{}
+	}
 	done, err := a.Remove(s, func() error { return ignoreStale(a.Fail(ctx, s)) })
 	return result{done, err}
 }

@@ -50,6 +50,8 @@ type Config struct {
 	Reserve func(lane job.Lane, id job.ID) *queue.Place
 	// Fail finishes a job as failed because its deadline has passed.
 	Fail func(ctx context.Context, s job.Snapshot) error
+	// Overdue replaces job.Job.Expired, unless it is nil.
+	Overdue func(j *job.Job, at time.Time) bool
 	// Sweep is the interval at which expired jobs are deleted.
 	Sweep  time.Duration
 	Logger *slog.Logger
@@ -139,12 +141,13 @@ func (a *Agenda) poll(ctx context.Context) time.Time {
 	kept := 0 // items that could not be processed yet; the store returns them first again
 	for {
 		now := time.Now()
-		due, next, err := a.Store.Due(ctx, now, dueBatch+kept)
+		limit := dueBatch + 2*kept // it grows fast, because each round reads the kept items again
+		due, next, err := a.Store.Due(ctx, now, limit)
 		if err != nil {
 			a.logFailure("read", 1, err)
 			return now.Add(recheck)
 		}
-		all := len(due) < dueBatch+kept
+		all := len(due) < limit
 		done, failed := a.processAll(ctx, due)
 		kept = len(due) - done
 		switch again := now.Add(recheck); {

@@ -133,7 +133,7 @@ func TestFrozenMemberIsNamedWithItsJobs(t *testing.T) {
 	run(t, "ams-1 ord-1 ord-2", nil, func(f *fleet) {
 		f.submit("ord-1", 8, time.Hour)
 		stats, _ := f.nodes["ord-2"].Client().Stats(f.t.Context())
-		fault := fmt.Sprintf("Node ord-2 is down.* It held %d jobs? without a copy.*", stats.Delayed)
+		fault := fmt.Sprintf("Node ord-2 is down.* It held %d jobs?, with copies.*takeover ord-2`[^`]*", stats.Delayed)
 		f.nodes["ord-2"].Freeze()
 		f.want("ord-1 ams-1", fault)
 		f.nodes["ord-2"].Thaw()

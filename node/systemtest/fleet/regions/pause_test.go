@@ -148,6 +148,9 @@ func TestStoppedMemberWithJobsHasNotConfirmedAPauseOrALimit(t *testing.T) {
 		w.setPaused(w.ams[0], client.ScopeRegion, true, "ams-2")
 		w.setPaused(w.iad[0], client.ScopeFleet, true, "ams-2", "ams")
 		w.limit(w.iad[0], client.ScopeFleet, 1, "ams-2")
+		if _, err := w.iad[0].Client().TakeOver(t.Context(), "ams-2"); err != nil {
+			t.Fatal(err)
+		}
 		if _, err := w.ams[0].Client().ForgetNode(t.Context(), "ams-2"); err != nil {
 			t.Fatal(err)
 		}

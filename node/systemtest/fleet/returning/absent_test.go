@@ -55,7 +55,7 @@ func (w *world) wantSharers(n *nodetest.Node, want float64) {
 }
 
 func TestAbsentMemberIsNamedByRestartedAndNewNodes(t *testing.T) {
-	run(t, "gossip", func(_ *testing.T, w *world) {
+	runWithoutCopies(t, "gossip", func(_ *testing.T, w *world) {
 		w.a.Kill(nodetest.ProcessDeath) // its last count is 0, which proves nothing
 		time.Sleep(time.Minute)
 		w.wantSkipped(w.b, job.Queued, "a")
@@ -74,7 +74,7 @@ func TestAbsentMemberIsNamedByRestartedAndNewNodes(t *testing.T) {
 
 func TestAbsentMemberIsForgottenUntilItReturns(t *testing.T) {
 	for _, provider := range []string{"static", "gossip"} {
-		run(t, provider, func(_ *testing.T, w *world) {
+		runWithoutCopies(t, provider, func(_ *testing.T, w *world) {
 			id := w.submit(w.a, "k", "", time.Hour)
 			w.wantResponse(w.b, "POST /cluster/forget/a", 409, "is running")
 			w.wantResponse(w.b, "POST /cluster/forget/b", 409, "is running")
@@ -165,7 +165,7 @@ func TestAbsentMemberThatHasStoppedCountsOnlyForItsUncopiedResults(t *testing.T)
 
 func TestCrashedMemberFailsAPauseUnlessItWasIdleAndIsReplaced(t *testing.T) {
 	for jobs, want := range []string{`"stopped_nodes":["a"]`, `"missing_nodes":["a"]`} {
-		run(t, "gossip", func(_ *testing.T, w *world) {
+		runWithoutCopies(t, "gossip", func(_ *testing.T, w *world) {
 			const pause = "POST /targets/other.test/pause?scope=region"
 			for range jobs {
 				w.submit(w.a, "k", "", time.Hour)

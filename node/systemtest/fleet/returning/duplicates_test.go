@@ -11,7 +11,7 @@ import (
 
 func TestInterruptedJobGetsTheResultOfItsDuplicate(t *testing.T) {
 	for provider, away := range map[string]time.Duration{"static": 15 * time.Second, "gossip": 0} {
-		run(t, provider, func(t *testing.T, w *world) {
+		runWithoutCopies(t, provider, func(t *testing.T, w *world) {
 			first, second := w.acceptTwice("", 0)
 			time.Sleep(away)
 			w.start(w.a)
@@ -25,7 +25,7 @@ func TestInterruptedJobGetsTheResultOfItsDuplicate(t *testing.T) {
 
 func TestNodeThatWasCutOffAsksBeforeItRepeatsARequest(t *testing.T) {
 	for _, provider := range []string{"static", "gossip"} {
-		run(t, provider, func(_ *testing.T, w *world) {
+		runWithoutCopies(t, provider, func(_ *testing.T, w *world) {
 			first := w.submit(w.a, "k", "", 0)
 			others := []*nodetest.Machine{w.b.Machine, w.Net.Machine("api.test")}
 			for _, m := range others {
@@ -43,7 +43,7 @@ func TestNodeThatWasCutOffAsksBeforeItRepeatsARequest(t *testing.T) {
 }
 
 func TestRestoredOrderedJobsYieldToTheirHandedOffCopies(t *testing.T) {
-	run(t, "static", func(_ *testing.T, w *world) {
+	runWithoutCopies(t, "static", func(_ *testing.T, w *world) {
 		w.orderKey = "o"
 		for _, key := range []string{"1", "2", "3"} {
 			w.submit(w.a, key, "", 20*time.Second)
@@ -58,7 +58,7 @@ func TestRestoredOrderedJobsYieldToTheirHandedOffCopies(t *testing.T) {
 }
 
 func TestJobDoesNotYieldToAnotherRequest(t *testing.T) {
-	run(t, "static", func(_ *testing.T, w *world) {
+	runWithoutCopies(t, "static", func(_ *testing.T, w *world) {
 		w.acceptTwice("other", 20*time.Second)
 		w.start(w.a)
 		w.wantRuns(2)
@@ -66,7 +66,7 @@ func TestJobDoesNotYieldToAnotherRequest(t *testing.T) {
 }
 
 func TestOneOfTwoReturningNodesYields(t *testing.T) {
-	run(t, "gossip", func(_ *testing.T, w *world) {
+	runWithoutCopies(t, "gossip", func(_ *testing.T, w *world) {
 		first, second := w.acceptTwice("", 20*time.Second)
 		w.b.Kill(nodetest.ProcessDeath)
 		w.start(w.a, w.b)
@@ -77,7 +77,7 @@ func TestOneOfTwoReturningNodesYields(t *testing.T) {
 }
 
 func TestJobRunsIfItsDuplicateIsLost(t *testing.T) {
-	run(t, "static", func(_ *testing.T, w *world) {
+	runWithoutCopies(t, "static", func(_ *testing.T, w *world) {
 		first, _ := w.acceptTwice("", 20*time.Second)
 		w.start(w.a)
 		w.b.Kill(nodetest.PowerCut)
@@ -86,7 +86,7 @@ func TestJobRunsIfItsDuplicateIsLost(t *testing.T) {
 }
 
 func TestCancellationReachesTheDuplicate(t *testing.T) {
-	run(t, "static", func(t *testing.T, w *world) {
+	runWithoutCopies(t, "static", func(t *testing.T, w *world) {
 		first, _ := w.acceptTwice("", 20*time.Second)
 		w.start(w.a)
 		if status := w.cancel(w.b, first); status != 200 {
@@ -97,7 +97,7 @@ func TestCancellationReachesTheDuplicate(t *testing.T) {
 }
 
 func TestSilentPeerDelaysRecoveredJobsBriefly(t *testing.T) {
-	run(t, "static", func(_ *testing.T, w *world) {
+	runWithoutCopies(t, "static", func(_ *testing.T, w *world) {
 		w.submit(w.a, "k", "", 0)
 		w.a.Kill(nodetest.ProcessDeath)
 		w.b.Kill(nodetest.PowerCut)
@@ -107,7 +107,7 @@ func TestSilentPeerDelaysRecoveredJobsBriefly(t *testing.T) {
 }
 
 func TestJobOfADeadMemberIsNotDenied(t *testing.T) {
-	run(t, "gossip", func(t *testing.T, w *world) {
+	runWithoutCopies(t, "gossip", func(t *testing.T, w *world) {
 		id := w.submit(w.a, "k", "", time.Hour)
 		w.a.Kill(nodetest.ProcessDeath)
 		w.b.Stop()
@@ -125,7 +125,7 @@ func TestJobOfADeadMemberIsNotDenied(t *testing.T) {
 }
 
 func TestNodeThatStartsCutOffDeniesNoJobOfANewMember(t *testing.T) {
-	run(t, "gossip", func(t *testing.T, w *world) {
+	runWithoutCopies(t, "gossip", func(t *testing.T, w *world) {
 		w.a.Kill(nodetest.ProcessDeath)
 		w.b.Stop()
 		w.start(w.b)
@@ -137,7 +137,7 @@ func TestNodeThatStartsCutOffDeniesNoJobOfANewMember(t *testing.T) {
 }
 
 func TestNodeThatReachesNothingKeepsItsRetries(t *testing.T) {
-	run(t, "static", func(_ *testing.T, w *world) {
+	runWithoutCopies(t, "static", func(_ *testing.T, w *world) {
 		id := w.submit(w.a, "k", "", 5*time.Second)
 		for _, m := range []*nodetest.Machine{w.b.Machine, w.Net.Machine("api.test")} {
 			w.Net.Cut(w.a.Machine, m)

@@ -2,6 +2,7 @@
 package returning_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -26,11 +27,21 @@ type world struct {
 	hooks    *nodetest.Receiver
 	orderKey string
 	user     string // owned by a
+	mode     string // of replication
 }
 
 func run(t *testing.T, provider string, play func(t *testing.T, w *world)) {
+	runIn(t, "auto", provider, play)
+}
+
+// runWithoutCopies is run for what the nodes do when a job has no copy.
+func runWithoutCopies(t *testing.T, provider string, play func(t *testing.T, w *world)) {
+	runIn(t, "off", provider, play)
+}
+
+func runIn(t *testing.T, mode, provider string, play func(t *testing.T, w *world)) {
 	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
-		w := &world{Fleet: f, t: t, provider: provider, target: f.Target("api.test"), hooks: f.Receiver("hooks.test")}
+		w := &world{Fleet: f, t: t, provider: provider, mode: mode, target: f.Target("api.test"), hooks: f.Receiver("hooks.test")}
 		w.target.Answer(func(r nodetest.Request) nodetest.Reply { return nodetest.Text(fmt.Sprint(r.N)).Late(10 * time.Second) })
 		w.a, w.b = w.member("a"), w.member("b")
 		w.start(w.a, w.b)
@@ -46,6 +57,7 @@ func run(t *testing.T, provider string, play func(t *testing.T, w *world)) {
 func (w *world) member(id string) *nodetest.Node {
 	gossip := func(id string) string { return w.Net.Machine(id+".test").Addr().String() + ":7946" }
 	return w.NewNode(id, func(c *node.Config) {
+		c.Replication.Mode = cmp.Or(w.mode, c.Replication.Mode)
 		m := &c.Cluster
 		m.Enabled, m.Provider, m.SelfAddr, m.PeerSecret = true, w.provider, "http://"+id+".test", []string{"a secret of all the nodes"}
 		if w.provider == "gossip" {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestReplacementInheritsTheJobs(t *testing.T) {
-	run(t, "gossip", func(_ *testing.T, w *world) {
+	runWithoutCopies(t, "gossip", func(_ *testing.T, w *world) {
 		delayed, running := w.submit(w.a, "delayed", "", 20*time.Second), w.submit(w.a, "running", "", 0)
 		repeated, _ := w.acceptTwice("", 20*time.Second)
 		c := w.clone()
@@ -74,7 +74,7 @@ func TestOperatorAdoptsJobsWithoutAWitness(t *testing.T) {
 
 func TestHeldJobIsNeitherRepeatedNorOvertaken(t *testing.T) {
 	for name, next := range map[string]struct{ key, orderKey string }{"repeated": {"k", ""}, "overtaken": {"next", "o"}} {
-		run(t, "gossip", func(t *testing.T, w *world) {
+		runWithoutCopies(t, "gossip", func(t *testing.T, w *world) {
 			w.orderKey = "o"
 			w.submit(w.a, "k", "", 5*time.Second)
 			c := w.clone()

@@ -72,7 +72,7 @@ func TestHealthyClusterStoresNoOperation(t *testing.T) {
 
 func TestReturningNodeAppliesACancellationBeforeItStartsJobs(t *testing.T) {
 	for _, provider := range []string{"static", "gossip"} {
-		run(t, provider, func(t *testing.T, w *world) {
+		runWithoutCopies(t, provider, func(t *testing.T, w *world) {
 			id := w.submit(w.a, "stop-1", "", 10*time.Second)
 			w.submit(w.a, "keep-1", "", 10*time.Second)
 			w.a.Kill(nodetest.ProcessDeath)
@@ -142,7 +142,7 @@ func TestCancellationOfOneJobIsStoredOnce(t *testing.T) {
 }
 
 func TestOnlyTheLastPageStoresACancellation(t *testing.T) {
-	run(t, "gossip", func(t *testing.T, w *world) {
+	runWithoutCopies(t, "gossip", func(t *testing.T, w *world) {
 		w.submit(w.a, "at-a", "", 5*time.Minute)
 		w.a.Kill(nodetest.ProcessDeath)
 		time.Sleep(time.Minute)
@@ -170,7 +170,7 @@ func TestOnlyTheLastPageStoresACancellation(t *testing.T) {
 
 // The absent node has the first job queued, and learns only from the operations that it has ended.
 func TestReturningNodeReplaysOperationsInOrder(t *testing.T) {
-	run(t, "gossip", func(t *testing.T, w *world) {
+	runWithoutCopies(t, "gossip", func(t *testing.T, w *world) {
 		finished := w.submit(w.a, "finished", "", 0)
 		w.result(w.a, finished)
 		cancelled := w.submit(w.a, "stop-1", "", 30*time.Second)
@@ -261,7 +261,7 @@ func TestExpiredJobsDoNotReturnAfterTheirOperationHasExpired(t *testing.T) {
 }
 
 func TestStoredCancellationSparesALaterJobWithTheSameKey(t *testing.T) {
-	run(t, "gossip", func(t *testing.T, w *world) {
+	runWithoutCopies(t, "gossip", func(t *testing.T, w *world) {
 		first := w.submit(w.a, "k", "", time.Minute)
 		w.a.Kill(nodetest.ProcessDeath)
 		w.cancelAll(client.Query{})

@@ -33,7 +33,7 @@ func (d *diagnosis) checkAbsent(a Absent) {
 	jobs := describeJobs([]Absent{a}, display.ShellWord(a.ID))
 	var forget, unlist string
 	fields := fleetwire.Notice{Kind: "node", Subject: a.ID}
-	if a.MayHold(census.Work) && a.Copies == 0 && (!a.TakenOver || a.Uncopied > 0) {
+	if a.MayHold(census.Work) && a.Copies == 0 && !d.hasHolderElsewhere(a) && (!a.TakenOver || a.Uncopied > 0) {
 		fields.Command = "aquifer cluster forget " + display.ShellWord(a.ID)
 		forget = " Lists, redrives and drains fail without it. If its disk is gone, run `" + fields.Command + "`."
 	}
@@ -62,6 +62,11 @@ func (d *diagnosis) checkAbsent(a Absent) {
 		noticef("Node %s has dropped out of its cluster%s. No job is known to wait for it.%s", a.ID,
 			d.lastSeen(a), forget)
 	}
+}
+
+// hasHolderElsewhere reports whether a node of another region has copies, which only the members there can count.
+func (d *diagnosis) hasHolderElsewhere(a Absent) bool {
+	return a.AtHolder && a.Region != d.Self.Region && a.Jobs > a.Uncopied && !a.Has(census.TakenOver)
 }
 
 // hasReplacement reports whether a node of the same region has started since an absent one has last reported.
@@ -93,9 +98,12 @@ func describeJobs(nodes []Absent, argument string) string {
 	takeover := "run `aquifer cluster takeover " + argument + "`"
 	switch {
 	case copies > 0 && onDisk > 0:
-		return fmt.Sprintf("It held %s with a copy in Valkey, and %d without. %s, or %s to move the copies.", jobs(copies), onDisk, restart, takeover)
+		return fmt.Sprintf("It held %s with a copy, and %d without. %s, or %s to move the copies.", jobs(copies), onDisk, restart, takeover)
 	case copies > 0:
-		return fmt.Sprintf("It held %s, with copies in Valkey. %s, or %s to move them now.", jobs(copies), restart, takeover)
+		return fmt.Sprintf("It held %s, with copies. %s, or %s to move them now.", jobs(copies), restart, takeover)
+	case onDisk > uncopied && nodes[0].AtHolder:
+		return fmt.Sprintf("It held %s, with copies at its holder. %s, or %s if its holder runs.",
+			jobs(onDisk), restart, takeover)
 	case onDisk > uncopied:
 		return fmt.Sprintf("It held %s, whose copies this node cannot find. %s, or %s at a node that reaches its Valkey.", jobs(onDisk), restart, takeover)
 	case onDisk > 0:
