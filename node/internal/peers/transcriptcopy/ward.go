@@ -86,9 +86,10 @@ func (w *Ward) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		choice, has := w.Roster.Mine()
 		switch {
+		case !w.Source.Exists(): // the outbox stays open, so the first message waits for its copy too
 		case !has:
 			w.outbox.close()
-		case w.Source.Exists() && w.sendTo(ctx, choice):
+		case w.sendTo(ctx, choice):
 			continue
 		}
 		select {

@@ -54,8 +54,10 @@ func TestSocketClosesOnceItsNodeIsKnownToBeDead(t *testing.T) {
 				if took := time.Since(start); took > 4*time.Second {
 					t.Errorf("the socket closed after %v", took)
 				}
-				time.Sleep(time.Minute) // gossip has dropped the member
+				time.Sleep(40 * time.Second) // gossip has dropped the member
 				b.resume(c.Nodes[2]).expect("error replay_gap 0")
+				time.Sleep(30 * time.Second) // its holder has taken over
+				b.resume(c.Nodes[2]).expect("loss recording_interrupted 0")
 			})
 		}, site())
 	}

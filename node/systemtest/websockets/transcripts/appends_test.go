@@ -115,7 +115,7 @@ func TestOnlyTheSessionsOfADeadMemberWaitForIt(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		w.expectHistory(nodes[2], old, "transcript_lost", "job:"+result, "append:1")
-	})
+	}, withoutCopies)
 }
 
 // submitMany submits jobs that deliver to one session, and returns their IDs.
@@ -172,6 +172,7 @@ func TestDeliveriesToAnAbsentRegionWaitTogetherAndResumeOnItsReturn(t *testing.T
 
 func TestDeliveriesResumeWhenTheirNodeIsGivenUp(t *testing.T) {
 	run(t, func(t *testing.T, w *world) {
+		w.edits = append(w.edits, withoutCopies)
 		nodes := w.cluster("static", "", "a", "b")
 		session := w.chatOf("s", "b", "a").id
 		w.append(nodes[1], session, "1", http.StatusCreated)

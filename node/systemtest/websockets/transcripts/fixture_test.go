@@ -33,6 +33,7 @@ type world struct {
 	*nodetest.Fleet
 	t      *testing.T
 	client *http.Client
+	edits  []func(*node.Config) // of every member
 }
 
 func run(t *testing.T, play func(t *testing.T, w *world)) {
@@ -44,7 +45,7 @@ func run(t *testing.T, play func(t *testing.T, w *world)) {
 		backend := &http.Server{Handler: http.HandlerFunc(echo)}
 		go backend.Serve(l)
 		defer backend.Close()
-		play(t, &world{f, t, &http.Client{Transport: f.Transport("client.test")}})
+		play(t, &world{Fleet: f, t: t, client: &http.Client{Transport: f.Transport("client.test")}})
 	})
 }
 
@@ -65,10 +66,13 @@ func echo(w http.ResponseWriter, r *http.Request) {
 }
 
 // eachProvider plays a scene in a cluster of the nodes a, b and c.
-func eachProvider(t *testing.T, play func(t *testing.T, w *world, nodes []*nodetest.Node)) {
+func eachProvider(t *testing.T, play func(*testing.T, *world, []*nodetest.Node), edits ...func(*node.Config)) {
 	for _, provider := range []string{"static", "gossip"} {
 		t.Run(provider, func(t *testing.T) {
-			run(t, func(t *testing.T, w *world) { play(t, w, w.cluster(provider, "", "a", "b", "c")) })
+			run(t, func(t *testing.T, w *world) {
+				w.edits = edits
+				play(t, w, w.cluster(provider, "", "a", "b", "c"))
+			})
 		})
 	}
 }
@@ -90,6 +94,9 @@ func (w *world) member(provider string, names []string) func(*node.Config) {
 	gossipAt := func(name string) string { return w.Net.Machine(name+".test").Addr().String() + ":7946" }
 	return func(c *node.Config) {
 		c.Cluster.PeerSecret = []string{"a secret of all the nodes"}
+		for _, edit := range w.edits {
+			edit(c)
+		}
 		if len(names) == 1 {
 			return
 		}

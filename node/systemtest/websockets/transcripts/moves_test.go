@@ -44,7 +44,7 @@ func TestSessionIsFoundAfterANodeHasJoined(t *testing.T) {
 	})
 }
 
-func TestDeadNodeCausesAWaitAndThenOneGap(t *testing.T) {
+func TestDeadNodeWithoutCopiesCausesAWaitAndThenOneGap(t *testing.T) {
 	eachProvider(t, func(_ *testing.T, w *world, nodes []*nodetest.Node) {
 		a, b := nodes[0], nodes[1]
 		lost, asleep, unrelated := w.chatOf("lost", "b", "c", "a"), w.chatOf("asleep", "b", "c", "a"), w.chatOf("unrelated", "c", "b", "a")
@@ -67,7 +67,7 @@ func TestDeadNodeCausesAWaitAndThenOneGap(t *testing.T) {
 			lost.talk(nodes...)
 			asleep.talk(nodes...)
 		}
-	})
+	}, withoutCopies)
 }
 
 // The kills fall before, between and after the steps of a move, which are 100 ms apart.
