@@ -1,6 +1,7 @@
 package storetest
 
 import (
+	"errors"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -12,6 +13,7 @@ func keptKeyTests() map[string]func(*harness) {
 	return map[string]func(*harness){
 		"Evict/keeps the key of a 2xx for its time":     evictedKeyHolds,
 		"Evict/a later job takes the key for good":      laterJobTakesKeptKey,
+		"ImportKeys/holds only a key that is free":      importedKeyHolds,
 		"FreeKeys/frees only the matching keys":         freeKeysFreesMatches,
 		"RemoveCredentials/changes only completed jobs": removalSparesOtherJobs,
 	}
@@ -61,6 +63,28 @@ func laterJobTakesKeptKey(h *harness) {
 	_, err := h.s.(store.KeyKeeper).FreeKeys(h.ctx, []job.ID{all[1].ID}, func(store.KeptKey) bool { return true })
 	h.ok(err)
 	h.equal(h.duplicateOf(repeatOf(kept)), kept.ID)
+}
+
+func importedKeyHolds(h *harness) {
+	if _, ok := h.s.(store.KeyMover); !ok {
+		return
+	}
+	all := h.evicted(200, 200)
+	var keys []store.KeptKey
+	for _, w := range all {
+		k, err := h.s.(store.KeyMover).KeptKey(h.ctx, w.ID)
+		h.ok(err)
+		keys = append(keys, k)
+	}
+	_, err := h.s.(store.KeyKeeper).FreeKeys(h.ctx, []job.ID{all[0].ID, all[1].ID}, func(store.KeptKey) bool { return true })
+	h.ok(err)
+	_, err = h.s.(store.KeyMover).KeptKey(h.ctx, all[0].ID)
+	h.equal(errors.Is(err, store.ErrNotFound), true)
+	later := h.endedWith(200, repeatOf(all[1]))
+	h.ok(h.s.(store.KeyMover).ImportKeys(h.ctx, keys))
+	h.reopen()
+	h.equal(h.duplicateOf(repeatOf(all[0])), all[0].ID)
+	h.equal(h.duplicateOf(repeatOf(all[1])), later.ID)
 }
 
 func freeKeysFreesMatches(h *harness) {
