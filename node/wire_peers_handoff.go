@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/duplicates"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/reach"
@@ -50,6 +51,7 @@ func (w *peerWiring) addFinishedJobs(enabled func() bool) {
 		Send: w.handoff.SendFinished, Changed: w.tombstones.Changed, Returned: w.keys.Rescan,
 		Tombstones: w.tombstones, Logger: w.deps.Logger,
 	}
+	f.Importer, _ = w.storage.store.(handoff.Importer) // it has the Import of local
 	w.returns = f
 	w.handoff.ImportWith(w.tombstones.Guard(f))
 	w.register(feature{Name: "finished jobs", Run: f.Run, Routes: f.Routes()})

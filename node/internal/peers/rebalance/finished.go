@@ -39,6 +39,7 @@ type FinishedMover struct {
 	Cluster    *membership.Cluster
 	Store      store.Store
 	Local      LocalStore
+	Importer   handoff.Importer // Store, which gives each job a copy
 	Scheduler  *agenda.Agenda
 	Tombstones *Tombstones
 	// Enabled reports whether the node gives and takes jobs at present.

@@ -159,5 +159,5 @@ func (f *FinishedMover) Import(ctx context.Context, copies []store.Handed) (int,
 			return 0, err
 		}
 	}
-	return f.Local.Import(ctx, copies)
+	return f.Importer.Import(ctx, copies)
 }

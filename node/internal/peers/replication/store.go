@@ -141,6 +141,15 @@ func (s *Store) Adopt(ctx context.Context, work []store.Handed) ([]store.Adoptio
 	return got, err
 }
 
+// Import implements handoff.Importer. In Valkey, a finished job keeps its copy when it moves within its group.
+func (s *Store) Import(ctx context.Context, finished []store.Handed) (int, error) {
+	added, err := s.Local.Import(ctx, finished)
+	if s.r.shared == nil && (added > 0 || err != nil) {
+		s.r.Changed(ctx, idsOf(finished))
+	}
+	return added, err
+}
+
 // Offer implements store.HandOff. It skips the work that another node may have taken over.
 func (s *Store) Offer(ctx context.Context, peer string, work []store.Handed) ([]store.Handed, error) {
 	if mayRun := s.r.node.MayRun; mayRun != nil {
