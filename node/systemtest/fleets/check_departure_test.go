@@ -55,6 +55,14 @@ func (c *checker) mayMissKeyOfOtherRegion(tries []event) bool {
 	return len(done) == 0 || moved[0].at < done[0].at
 }
 
+// outranItsRecord reports whether a try reached another region before the record of the key's first job could.
+func (c *checker) outranItsRecord(tries []event, first event) bool {
+	const recordDelay = 1.5 // seconds
+	return slices.ContainsFunc(tries, func(e event) bool {
+		return regionOf(e.node) != regionOf(tries[0].node) && e.at < min(tries[0].end, first.at)+recordDelay
+	})
+}
+
 // withoutLostOutcomes removes the runs that another region had to repeat.
 func (c *checker) withoutLostOutcomes(runs []event) []event {
 	return filter(runs, func(e event) bool {

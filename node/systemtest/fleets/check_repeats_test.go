@@ -16,7 +16,7 @@ func (c *checker) checkRepeats(events []event) {
 	if slices.ContainsFunc(runs, func(e event) bool { return e.id != runs[0].id }) {
 		excused := c.mayMissKey(tries) || c.mayMissKeyOfOtherRegion(tries)
 		if c.strict { // only a direct attempt that was in flight repeats, because it begins before it has a copy
-			excused = oneOf(tries[0].kind, proxyGet, proxyPost) && c.mayResend(runs[0], runs[1])
+			excused = oneOf(tries[0].kind, proxyGet, proxyPost) && c.mayResend(runs[0], runs[1]) || c.outranItsRecord(tries, runs[0])
 		}
 		c.add(aboutJobs, "key-twice", excused || c.passedStalledNode(tries[0], runs), story)
 	}

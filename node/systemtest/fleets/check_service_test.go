@@ -8,8 +8,9 @@ import (
 
 // Limits in seconds.
 const (
-	promptLimit = 2 // for a response
-	noticeLimit = 3 // for peers to work around a sick node
+	promptLimit  = 2  // for a response
+	noticeLimit  = 3  // for peers to work around a sick node
+	restoreLimit = 15 // for a node on an empty disk to join its cluster, and restore its jobs
 )
 
 // feltKinds are the requests whose first tries are counted.
@@ -49,7 +50,7 @@ func (c *checker) checkHealthyNodes() {
 		}
 		if f := recent[0]; !f.touches(e.node) && e.at > f.at+noticeLimit {
 			excused := c.isUnknownKey(e, f) || c.waitsForSickNode(e, f) || c.isBeingWritten(e, f) || c.asksForJobOf(e, f) ||
-				c.repeatsHeldJob(e, f)
+				c.repeatsHeldJob(e, f) || c.awaitsHolder(e, f)
 			c.add(aboutService, "healthy-node-"+string(e.kind), excused, e)
 		}
 	}
@@ -60,7 +61,8 @@ func (c *checker) asksForJobOf(e event, f *fault) bool {
 	isThere := slices.ContainsFunc(c.byKey[e.key], func(o event) bool {
 		return acceptedBy(o.id, f.place) || oneOf(o.kind, run, webhook) && f.touches(o.node)
 	})
-	restoring := oneOf(f.kind, wipe, replace) && strings.Contains(e.text, "only its copy")
+	restoring := oneOf(f.kind, wipe, replace) && e.at < f.end+restoreLimit &&
+		(strings.Contains(e.text, "only its copy") || strings.Contains(e.text, "is restoring job"))
 	return oneOf(e.kind, lookup, cancelJob) && isThere && (e.at < f.end+noticeLimit || restoring)
 }
 
@@ -68,6 +70,15 @@ func (c *checker) asksForJobOf(e event, f *fault) bool {
 func (c *checker) repeatsHeldJob(e event, f *fault) bool {
 	isHeld := f.newID && e.at > f.at+f.lasts && e.at < f.end && faultList{f}.atNodesOf(c.byKey[e.key]) != nil
 	return isHeld && !e.slow() && strings.Contains(e.text, "another node is accepting a job")
+}
+
+// awaitsHolder reports whether e is the 503 for a cancellation that a silent holder cannot confirm. Its ward waits for it
+// before it chooses another.
+func (c *checker) awaitsHolder(e event, f *fault) bool {
+	const patience = 10 + noticeLimit
+	silent := slices.Contains(powerCuts, f.kind) || slices.Contains(partitions, f.kind)
+	waits := (silent && e.at < f.at+patience) || (f.kind == stall && e.at < f.end) // a stalled disk blocks only some writes
+	return c.copies == atHolder && waits && strings.Contains(e.text, "not yet in its copy")
 }
 
 // unknownKeyText is part of the error of a key lookup without a result.

@@ -9,7 +9,7 @@ import (
 
 // The seeds must be cheap, and need neither workaround of virtual_time_test.go: no Valkey, and no stalled disk.
 func TestSeedsKeepThePromises(t *testing.T) {
-	for _, seed := range []uint64{145, 241} {
+	for _, seed := range []uint64{107, 145, 217} {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			w := &world{plan: must(newPlan(spec{Seed: seed})), dir: t.TempDir()}
 			t.Log("make bench-fleets", w.spec)

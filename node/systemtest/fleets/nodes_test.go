@@ -110,6 +110,9 @@ func (w *world) environment(m *member) []string {
 	}
 	switch w.copies {
 	case atHolder:
+		if len(w.regions) > 1 { // as aquifer init writes it
+			env = append(env, "AQUIFER_REGION_FAILOVER=jobs")
+		}
 	case inValkey:
 		env = append(env, "AQUIFER_REPLICATION=valkey", "AQUIFER_REPLICATION_KEYS="+strings.Repeat("k", 32))
 	case nowhere:

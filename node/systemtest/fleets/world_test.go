@@ -47,7 +47,9 @@ type world struct {
 // play runs the plan and checks its history. The nodes and the backends keep running.
 func (w *world) play(ctx context.Context) report {
 	w.began = time.Now().Add(time.Minute) // the second minute of the logs is the first of the load
-	w.client = &http.Client{Transport: w.fleet.Transport(clientMachine)}
+	transport := w.fleet.Transport(clientMachine).(*http.Transport)
+	transport.IdleConnTimeout = 90 * time.Second // Go's default, so that no request meets the node's own timeout
+	w.client = &http.Client{Transport: transport}
 	w.addMembers()
 	w.startBackends()
 	w.applyFaults()
