@@ -42,6 +42,9 @@ func (w *storageWiring) addReplication() error {
 	}
 	r := w.replicator
 	w.store, w.superseded = r.Store(), r.Superseded()
+	if w.keptKeys != nil {
+		w.keptKeys = r.Keys(w.keptKeys)
+	}
 	var routes []mux.Route
 	if w.cfg.Cluster.Enabled {
 		routes = peerRoute(replication.Path, r)
@@ -95,9 +98,6 @@ func (w *storageWiring) addHolderCopies(c replication.Config) error {
 		return fmt.Errorf("open the copies of other nodes: %w", err)
 	}
 	w.holders, w.replicator = s, s.Replicator()
-	if w.keptKeys != nil {
-		w.keptKeys = w.replicator.Keys(w.keptKeys)
-	}
 	w.register(feature{
 		Name: "copies on members", Routes: peerRoute(holder.Path, s), ReadyForJobs: s.Surveyed, Diagnose: s.Diagnose,
 		Configure: func(c *api.Config) { c.CheckRestored, c.RerunsOf = s.CheckRestored, s.Reruns },

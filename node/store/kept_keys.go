@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"iter"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -38,6 +39,22 @@ type KeptKey struct {
 	Status      job.Status      `cbor:"4,keyasint"`
 	Payload     job.PayloadHash `cbor:"5,keyasint"`
 	Fingerprint job.PayloadHash `cbor:"6,keyasint"`
+}
+
+// NewKeptKey returns what remains of a job in the history that has its idempotency key and is evicted, or nil if
+// nothing does. until is the job's State.KeyUntil.
+func NewKeptKey(j *job.Job, status job.Status, until int64) *KeptKey {
+	r := &j.Request
+	switch {
+	case until <= time.Now().UnixMilli():
+		return nil
+	case r.Relayed && !r.Call.IsPlain():
+		return nil // a model call is repeated for its response, so the repeat would only get an error
+	}
+	return &KeptKey{
+		ID: j.ID, Key: r.Key().Hash(), Tenant: r.Key().Tenant(), Until: until, Status: status,
+		Payload: r.Payload(), Fingerprint: r.Fingerprint(),
+	}
 }
 
 // Holder returns the evicted job as the holder of its key.

@@ -11,7 +11,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
-	"github.com/aquifer-fleet/aquifer/node/store/internal/keyclaim"
 	"github.com/aquifer-fleet/aquifer/node/store/internal/listing"
 )
 
@@ -172,7 +171,7 @@ func (s *Store) readRequest(get lookup, r *removal) error {
 			r.unsuccessful = !digest.Valid() || digest.Unsuccessful()
 			if r.evict && digest.Valid() {
 				d := digest.Decode(r.id)
-				r.keptKey = keyclaim.Keep(j, d.Status, d.KeyUntil)
+				r.keptKey = store.NewKeptKey(j, d.Status, d.KeyUntil)
 			}
 			return nil
 		})

@@ -11,7 +11,6 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
-	"github.com/aquifer-fleet/aquifer/node/store/internal/keyclaim"
 )
 
 var (
@@ -58,7 +57,7 @@ func (db *database) keepKey(id job.ID) error {
 	if err != nil {
 		return err
 	}
-	k := keyclaim.Keep(r.job, r.State.Status, r.State.KeyUntil)
+	k := store.NewKeptKey(r.job, r.State.Status, r.State.KeyUntil)
 	if k == nil {
 		return nil
 	}

@@ -35,8 +35,10 @@ type serverMemory struct {
 	rejects         bool // writes fail at maxMemory
 }
 
-// limit returns the use of memory at which transcripts may exceed their room.
-func (m serverMemory) limit() int64 { return cmp.Or(m.maxMemory/2, fixedBudget) }
+// MemoryLimit returns the use of a server's memory at which transcripts may exceed their room. maxMemory may be 0.
+func MemoryLimit(maxMemory int64) int64 { return cmp.Or(maxMemory/2, fixedBudget) }
+
+func (m serverMemory) limit() int64 { return MemoryLimit(m.maxMemory) }
 
 // room returns the bytes to which transcripts of some size are trimmed. That is a little below the limit, so that passes
 // are rare. However much other data there is, transcripts keep an eighth of the rest, and their floor.

@@ -155,6 +155,8 @@ func (a *adoption) importKeys(ctx context.Context, keys []store.KeptKey) error {
 	if a.node.Deleted != nil {
 		keys = slices.DeleteFunc(slices.Clone(keys), func(k store.KeptKey) bool { return a.node.Deleted(k.ID) })
 	}
-	a.node.AnnounceKeys(ctx, keys)
+	if a.node.AnnounceKeys != nil {
+		a.node.AnnounceKeys(ctx, keys)
+	}
 	return mover.ImportKeys(ctx, keys)
 }

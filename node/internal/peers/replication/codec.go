@@ -47,6 +47,9 @@ func (c codec) encode(op Op, h store.Handed, s stamp) (w Write, err error) {
 		w.Keep = max(1, h.State.ExpiresAt-now)
 	case h.Finished():
 		w.Keep = max(1, h.State.MinExpiry()-now)
+		if w.history, err = c.historyOf(h, now); err != nil {
+			return w, err
+		}
 	case h.Line() == job.Deliveries:
 		w.Keep = KeepDelivering
 	}

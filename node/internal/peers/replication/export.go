@@ -48,8 +48,8 @@ return moved
 // of the operation. It works on a full Valkey, because step 3 frees as much.
 const importScript = `
 isFull()
-for i = 4, #ARGV, 9 do
-  local to, id, moves, keep, key, job, state, payload, order = unpack(ARGV, i, i + 8)
+for i = 4, #ARGV, 12 do
+  local to, id, moves, keep, key, job, state, payload, order, lasts = unpack(ARGV, i, i + 9)
   local name, finished = copy(id), tonumber(keep) > 0
   local holder = call('HGET', name, 'holder')
   if isOutbox(holder) then
@@ -61,12 +61,11 @@ for i = 4, #ARGV, 9 do
     call('HSET', name, 'holder', to, 'moves', moves, 'finished', finished and '1' or keep, 'key', key, 'cipher', ARGV[3], 'job', job, 'state', state)
     if payload ~= '' then call('HSET', name, 'payload', payload, 'large', '1') end
     if key ~= '' and call('SET', index(key), id, 'NX') and finished then call('PEXPIRE', index(key), keep) end
-    if finished then call('PEXPIRE', name, keep) end
     if order ~= '' and keep == '0' then
       call('HSET', name, 'order', order)
       call('ZADD', ordered(order), string.sub(order, 33), id)
     end
-    call('ZADD', inbox(to), finished and string.format('%d', now + keep) or '0', id)
+    call('ZADD', inbox(to), finished and expireCopy(id, keep, lasts) or '0', id)
   end
 end
 return 0
@@ -104,6 +103,9 @@ func (g Region) TakeOver(ctx context.Context, node Member, e Export) (moved, unr
 	left, err := r.count(ctx, g.in(r.scripts.revoke), node.ID, strconv.FormatInt(node.renewedAt, 10), strconv.FormatInt(e.Silence.Milliseconds(), 10))
 	if left < 0 {
 		err = IsRunning(node.ID)
+	}
+	if err == nil && !e.WorkOnly {
+		r.logFailure(ctx, g.importRecords(ctx, node.ID)) // the jobs must not wait for a disk that is full
 	}
 	if err != nil || left == 0 {
 		return 0, 0, err

@@ -78,6 +78,9 @@ func (r *Replicator) readKeptKey(ctx context.Context, id job.ID) (Write, error) 
 		return Write{Op: OpDelete, ID: id}, nil
 	case err != nil:
 		return Write{}, err
+	case r.shared != nil:
+		record, err := r.codec.recordOf(&k, time.Now().UnixMilli())
+		return Write{Op: OpDelete, ID: id, history: record}, err
 	}
 	state, err := r.codec.marshal(id, keptKeyField, &k)
 	return Write{Op: OpPut, ID: id, Keep: keep, Key: KeyName(k.Key), State: state}, err

@@ -110,9 +110,8 @@ func (r *Replicator) insert(
 		}
 	}()
 	if c.decides {
-		r.awaitClaim(c, j)
-		if !c.duplicate.IsZero() {
-			return duplicateOf(r.shared.original(ctx, c.duplicate))
+		if holder, err := r.awaitClaim(ctx, c, j); holder != nil || err != nil {
+			return store.Inserted{Holder: holder}, err
 		}
 		if demanded && !c.replicated {
 			r.withdraw(c, h) // the copy may have arrived after all
@@ -160,15 +159,28 @@ func (r *Replicator) isLate(c *newCopy) bool {
 	}
 }
 
-// awaitClaim waits for the reply to opClaim. If the key belongs to a job that j supersedes, it sends the copy again to
-// take the key. That happens while the copy of a rerun's original is in another node's name.
-func (r *Replicator) awaitClaim(c *newCopy, j *job.Job) {
+// awaitClaim waits for the reply to opClaim, and returns the job of which j is a duplicate, or nil. It sends the copy
+// again to take the key from a job that does not exclude j: a rerun's original whose copy is in another node's name, or
+// a job that holds the key only for its repeats.
+func (r *Replicator) awaitClaim(ctx context.Context, c *newCopy, j *job.Job) (*store.Holder, error) {
 	c.await()
-	if !c.duplicate.IsZero() && j.Supersedes(c.duplicate) {
-		c.Op, c.outcome, c.duplicate = OpAdd, "", job.ID{}
-		r.inserter.enqueue(c)
-		c.await()
+	if c.duplicate.IsZero() {
+		return nil, nil //nolint:nilnil // no job has the key
 	}
+	if !j.Supersedes(c.duplicate) {
+		holder, err := r.shared.original(ctx, c.duplicate)
+		if err != nil {
+			return nil, err
+		}
+		deleted := holder.Gone != "" && r.node.Deleted != nil && r.node.Deleted(holder.ID)
+		if holder.Excludes(j) && !deleted {
+			return &holder, nil
+		}
+	}
+	c.Op, c.Payload, c.outcome, c.duplicate = OpAdd, nil, "", job.ID{} // the intake has made any shared claim by now
+	r.inserter.enqueue(c)
+	c.await()
+	return nil, nil //nolint:nilnil // as above
 }
 
 // awaitDeletion waits until the updater has deleted the copy of a job that was not stored. The caller then releases the job's claim.

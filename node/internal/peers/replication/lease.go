@@ -53,7 +53,8 @@ func (v *leaseView) keepsCopies() bool { return v.Now != 0 && v.mayEvict == nil 
 
 // alone reports whether all copies in a shared place belong to jobs in the local store.
 func (v *leaseView) alone() bool {
-	return len(v.renewedAt) == 1 && v.Inbox == 0 && v.Now >= v.completeAt
+	hasAllRecords := !v.lacksRecords && len(v.goneKeepers) == 0
+	return len(v.renewedAt) == 1 && v.Inbox == 0 && v.Now >= v.completeAt && hasAllRecords
 }
 
 // interval returns the time between two renewals.

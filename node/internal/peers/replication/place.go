@@ -38,7 +38,7 @@ type Place interface {
 }
 
 // sharedPlace is a Place to which all nodes write. It knows every idempotency key, and the latest version of every job.
-// Its room is memory, so it keeps a finished job only for the minimum retention. It may lose its taken lists.
+// Its room is memory, so it keeps little beyond a job's minimum retention. It may lose its taken lists.
 type sharedPlace interface {
 	// gave moves the copies of jobs that a peer now has to that peer's inbox, unless the peer has claimed them.
 	gave(ctx context.Context, peer string, jobs []Version) error
@@ -137,6 +137,10 @@ type Renewal struct {
 	unconfirmed bool // too few of Valkey's replicas have the renewal
 	mayEvict    error
 	renewedAt   map[string]int64 // by node ID
+	// hasRecords means that the group has records of idempotency keys. No store has those of goneKeepers, and with
+	// lacksRecords this node's store lacks its own.
+	hasRecords, lacksRecords bool
+	goneKeepers              []string
 }
 
 // Batch is a list of writes, in which no job occurs twice.
@@ -197,7 +201,8 @@ type Write struct {
 	State   []byte `cbor:"7,keyasint,omitempty"`
 	Payload []byte `cbor:"8,keyasint,omitempty"`
 
-	order string // the hash of the order key in 32 digits, and then the job's number; empty if the job has none
+	order   string // the hash of the order key in 32 digits, and then the job's number; empty if the job has none
+	history history
 }
 
 // Size returns the bytes of the copy's parts.

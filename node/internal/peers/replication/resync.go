@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
-	"github.com/aquifer-fleet/aquifer/node/internal/jobs/digests"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -85,7 +84,7 @@ func (r *Replicator) copyFinished(ctx context.Context) error {
 	if err == nil && r.codec.history {
 		err = r.copyHistory(ctx)
 	} else if err == nil {
-		err = r.updateAll(ctx, digests.Recent(ctx, r.cfg.Local), new(atomic.Int64))
+		err = r.copyValkeyHistory(ctx)
 	}
 	if err != nil {
 		r.resync.request()

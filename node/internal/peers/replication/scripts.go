@@ -36,6 +36,8 @@ func newScript(body string) script {
 //	users:NODE    string      the node's revocation.List
 //	operations    sorted set  the record of a stored operation or of its withdrawal, scored by its expiry
 //
+// history_scripts.go has the keys of what outlasts a job's minimum retention.
+//
 // A Valkey that is out of memory rejects only the first write of a script. isFull uses that write as a probe, and then makes one
 // that is always allowed. Leases, outcomes and takeovers therefore work on a full Valkey, and only new copies are refused.
 const common = `
@@ -80,7 +82,7 @@ local function delete(id, holder)
   call('UNLINK', copy(id))
   unlist(holder, id)
 end
-`
+` + historyFunctions
 
 // renewScript renews the caller's lease, and returns the fields of a renewal. Its arguments are the process's token, the time of its
 // last renewal or 0, the age in ms from which a lease is stale, the token of a process that is known to be dead, and the caller's
@@ -112,14 +114,22 @@ end
 call('ZADD', nodes, now, me)
 call('ZREMRANGEBYSCORE', held(me), 1, now)
 call('ZREMRANGEBYSCORE', inbox(me), 1, now)
+call('ZADD', keepers, now, me)
+local hasRecords = call('EXISTS', records) == 1
+if hasRecords then call('ZREMRANGEBYLEX', records, '-', string.format('(%012x', now - day)) end
+if fresh or math.floor(now / 60000) ~= math.floor(at / 60000) then
+  call('ZREMRANGEBYSCORE', keepers, 0, now - day)
+  call('ZREMRANGEBYSCORE', history, 0, now - 15 * day)
+end
 local counters = call('HMGET', lease(me), 'insert', 'update')
 return {
   {
     now, fresh and 1 or 0, full and 1 or 0, wanted and 1 or 0, call('ZCARD', inbox(me)), call('HLEN', taken(me)),
-    tonumber(counters[1]), tonumber(counters[2]),
+    tonumber(counters[1]), tonumber(counters[2]), hasRecords and 1 or 0,
   },
   call('ZRANGE', nodes, 0, -1, 'WITHSCORES'),
   fresh and old[4] or '',
+  hasRecords and call('ZRANGE', keepers, 0, -1) or {},
 }
 `
 
@@ -147,8 +157,9 @@ return 0
 `
 
 // writeScript applies a batch of writes. Its arguments are the process's token, the writer's name, its last confirmed counter, its
-// next counter, the ID of the encryption key, and the fields of each write. For each write it returns an outcome, or the ID of the
-// job that has the key. The writer "bequest" needs no lease, and its copies go to the inbox.
+// next counter, the ID of the encryption key, whether memory is short, whether the caller's store lacks its own
+// records, the age in ms from which a lease is stale, and the fields of each write. For each write it returns an
+// outcome, or the ID of the job that has the key. The writer "bequest" needs no lease, and its copies go to the inbox.
 const writeScript = `
 local OK, MISSING, FULL, FOREIGN = 'ok', 'missing', 'full', 'foreign'
 local bequest = ARGV[4] == 'bequest'
@@ -157,20 +168,21 @@ if not bequest then
   if own[1] ~= ARGV[3] or tonumber(own[2]) < tonumber(ARGV[5]) then return redis.error_reply('NOLEASE the lease must be renewed first') end
   if tonumber(own[2]) >= tonumber(ARGV[6]) then return redis.error_reply('LATE a later batch has been applied') end
 end
-local full, cipher = isFull(), ARGV[7]
+local full, cipher, lacksRecords, stale = isFull(), ARGV[7], ARGV[9] == 'true', tonumber(ARGV[10])
+local short, first, fields = full or ARGV[8] == 'true', 11, 12
 if not bequest then call('HSET', lease(me), ARGV[4], ARGV[6]) end
 local anyInbox, anyTaken = call('EXISTS', inbox(me)) == 1, call('EXISTS', taken(me)) == 1
 local function inInbox(id) return anyInbox and call('ZSCORE', inbox(me), id) end
 
--- The arguments of one ZADD and one MSET for the whole batch, in which no job occurs twice.
-local toHold, toIndex = {}, {}
+-- The arguments of two ZADDs and one MSET for the whole batch, in which no job occurs twice.
+local toHold, toIndex, toRecord = {}, {}, {}
 local function push(list, a, b) list[#list + 1], list[#list + 2] = a, b end
 
--- One MGET reads the jobs that have the batch's new keys, and another those that have the keys of its finished jobs.
+-- One MGET reads the jobs and the records of the batch's new keys, and another those that have the keys of its finished jobs.
 local newKeys, jobWith, endedKeys, endedJobs = {}, {}, {}, {}
 local function getAll(names) return #names > 0 and call('MGET', unpack(names)) or {} end
-for i = 8, #ARGV, 9 do
-  if ARGV[i] == 'claim' and ARGV[i + 4] ~= '' then newKeys[#newKeys + 1] = index(ARGV[i + 4]) end
+for i = first, #ARGV, fields do
+  if ARGV[i] == 'claim' and ARGV[i + 4] ~= '' then push(newKeys, index(ARGV[i + 4]), record(ARGV[i + 4])) end
 end
 for i, id in ipairs(getAll(newKeys)) do jobWith[newKeys[i]] = id end
 
@@ -189,6 +201,24 @@ local function claimKey(name, value, ttl, marker)
   return got.err and 'apart' or OK
 end
 
+-- Returns the job of a key's record if no running node has that job. A running node responds for its own keys.
+local function recorded(key)
+  local id, keeper = parseRecord(jobWith[record(key)])
+  if not id then return end
+  if keeper == me then return lacksRecords and id end
+  return now - (renewedAt(keeper) or 0) > stale and call('ZSCORE', keepers, keeper) and id
+end
+
+-- The record of an old job replaces none of a later job, and is not added while memory is short.
+local function writeRecord(id, isOld, keep, value)
+  local key = string.sub(value, 1, 32)
+  local other = (isOld or full) and parseRecord(call('GET', record(key)))
+  if other and other > id then return end
+  if other ~= id and (full or (isOld and short)) then return end
+  call('SET', record(key), id .. me .. ' ' .. string.sub(value, 33), 'PX', keep)
+  push(toRecord, '0', id .. key)
+end
+
 local function insert(op, id, moves, keep, key, job, state, claim, order)
   local indexName = index(key)
   local other = jobWith[indexName] -- false if the key is free, and nil if it was not read
@@ -196,6 +226,8 @@ local function insert(op, id, moves, keep, key, job, state, claim, order)
     local holder = call('HGET', copy(other), 'holder')
     if holder and (holder ~= me or inInbox(other)) then return other end
   end
+  local earlier = recorded(key)
+  if earlier and earlier ~= id then return earlier end
   if full then return FULL end
   local claimed = claim == '' and OK or claimKey(unpack(cjson.decode(claim)))
   if claimed ~= OK then return claimed end
@@ -207,7 +239,7 @@ local function insert(op, id, moves, keep, key, job, state, claim, order)
   return OK
 end
 
-local function update(op, id, moves, keep, key, job, state, payload, order)
+local function update(op, id, moves, keep, key, job, state, payload, order, lasts)
   local version, finished = tonumber(moves), tonumber(keep) > 0
   local name = copy(id)
   local old = call('HMGET', name, 'holder', 'moves', 'finished', 'cipher', 'key', 'large')
@@ -233,7 +265,7 @@ local function update(op, id, moves, keep, key, job, state, payload, order)
   end
   -- A handoff leaves a finished job on two nodes, and either may be asked to deliver its webhook again.
   if foreign and version == oldVersion and not wins and not (wasFinished and keep == '-1') then return FOREIGN end
-  if keep == '1' and not holder then return OK end -- the job is beyond its minimum retention
+  if keep == '1' and not holder and (lasts == '0' or short) then return OK end -- beyond its minimum retention
   if op == 'set' and (old[4] ~= cipher or payload ~= '' and not old[6]) then return MISSING end
   if full and not holder then return FULL end
 
@@ -244,16 +276,16 @@ local function update(op, id, moves, keep, key, job, state, payload, order)
   if holder ~= me or moves ~= old[2] then call('HSET', name, 'holder', me, 'moves', moves) end
   call('HSET', name, 'finished', finished and '1' or keep, 'state', state)
   setOrder(id, order, keep)
+  local holdsKey = key ~= ''
   key = old[5] or key
   if op == 'put' then
     call('HSET', name, 'key', key, 'cipher', cipher, 'job', job)
     if payload ~= '' then call('HSET', name, 'payload', payload, 'large', '1') end
-    if key ~= '' then call('SET', index(key), id, 'NX') end
+    if holdsKey and key ~= '' then call('SET', index(key), id, 'NX') end
   end
   if payload == '' and old[6] then call('HDEL', name, 'payload', 'large') end
-  push(toHold, finished and string.format('%d', now + keep) or '0', id) -- also repairs a list that Valkey has evicted
+  push(toHold, finished and expireCopy(id, keep, lasts) or '0', id) -- also repairs a list that Valkey has evicted
   if finished then
-    call('PEXPIRE', name, keep)
     if key ~= '' then
       endedKeys[#endedKeys + 1] = index(key)
       push(endedJobs, id, keep)
@@ -281,7 +313,19 @@ end
 local function check(_, id) return call('EXISTS', copy(id)) == 1 and OK or MISSING end
 
 local ops, outcomes = {add = insert, claim = insert, set = update, put = update, delete = remove, discard = remove, check = check}, {}
-for i = 8, #ARGV, 9 do outcomes[#outcomes + 1] = ops[ARGV[i]](unpack(ARGV, i, i + 8)) end
+for i = first, #ARGV, fields do
+  local op, id, value = ARGV[i], ARGV[i + 1], ARGV[i + 11]
+  outcomes[#outcomes + 1] = ops[op](unpack(ARGV, i, i + 9))
+  if value ~= '' then
+    writeRecord(id, ARGV[i + 3] == '1' or op == 'delete', ARGV[i + 10], value)
+  elseif ops[op] == remove then
+    passRecord(id, me)
+  end
+end
+if #toRecord > 0 then
+  call('ZADD', records, unpack(toRecord))
+  call('PEXPIRE', records, day)
+end
 if #toHold > 0 then call('ZADD', bequest and inbox(me) or held(me), unpack(toHold)) end
 if #toIndex > 0 then call('MSET', unpack(toIndex)) end
 for i, id in ipairs(getAll(endedKeys)) do
@@ -298,6 +342,8 @@ type scripts struct {
 
 	readOperations, writeOperation script
 
+	trim, records, record script
+
 	policy, members, export, importCopies, exported, left, unadopted script
 }
 
@@ -313,6 +359,7 @@ func newScripts() scripts {
 		readOperations: newScript(readOperationsScript), writeOperation: newScript(writeOperationScript),
 		due: newScript(dueScript), pick: newScript(pickScript), policy: newScript(policyScript), members: newScript(membersScript),
 		export: newScript(exportScript), importCopies: newScript(importScript), exported: newScript(exportedScript), left: newScript(leftScript),
+		trim: newScript(trimScript), records: newScript(recordsScript), record: newScript(recordScript),
 		cleared: newScript(clearedScript), original: newScript(originalScript), unadopted: newScript(unadoptedScript),
 	}
 }

@@ -91,6 +91,7 @@ for i = 4, #ARGV, 3 do
   local id, to, version = ARGV[i], ARGV[i + 1], tonumber(ARGV[i + 2])
   local c = call('HMGET', copy(id), 'holder', 'moves', 'finished')
   if handoff then call('HDEL', taken(from), id) end
+  if handoff and c[3] ~= '0' then passRecord(id, from, to) end
   if to ~= '' and not hasLease(to) then to = handoff and '' or me end
   if c[1] == from and to ~= '' then
     local expiry = 0

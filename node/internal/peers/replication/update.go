@@ -267,9 +267,9 @@ func (r *Replicator) read(ctx context.Context, op Op, id job.ID) (Write, error) 
 	switch withdrawal, rejected := r.updater.rejected.Load(id); {
 	case errors.Is(err, store.ErrNotFound) && rejected:
 		return withdrawal.(Write), nil
-	case errors.Is(err, store.ErrNotFound) && r.codec.history:
+	case errors.Is(err, store.ErrNotFound):
 		return r.readKeptKey(ctx, id)
-	case errors.Is(err, store.ErrNotFound), err == nil && s.Job.Voided(s.State):
+	case err == nil && s.Job.Voided(s.State):
 		return Write{Op: OpDelete, ID: id}, nil
 	case errors.Is(err, store.ErrCorrupt), err == nil && !isCopied(s.Job):
 		r.updater.copied(id)

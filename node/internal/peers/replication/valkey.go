@@ -8,8 +8,10 @@ import (
 	"log/slog"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/valkey-io/valkey-go"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
@@ -62,6 +64,9 @@ type Valkey struct {
 	scripts    scripts
 	memory     memoryWatch
 	usersLog   ratelog.Limiter
+	// lacksRecords is set from a start on a new or older disk until the node has imported its own records.
+	lacksRecords atomic.Bool
+	trimmed      prometheus.Counter
 }
 
 // keyspace names the keys of a replication group.
@@ -91,7 +96,7 @@ func NewValkey(c Config, settings ValkeyConfig) (_ *Valkey, err error) {
 			return nil, err
 		}
 	}
-	r.registerMemoryMetric()
+	r.registerMemoryMetrics()
 	return r, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/valkey-io/valkey-go"
 	"golang.org/x/sync/errgroup"
@@ -22,6 +23,9 @@ type valkeyGroup struct{ r *Valkey }
 
 func (g valkeyGroup) Run(ctx context.Context) {
 	r := g.r
+	var tending sync.WaitGroup
+	defer tending.Wait()
+	tending.Go(func() { r.tendHistory(ctx) })
 	var seen seenLeases
 	var first *leaseView
 	var checked bool

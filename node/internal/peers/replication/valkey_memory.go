@@ -32,6 +32,7 @@ type memoryWatch struct {
 type serverMemory struct {
 	policy      string // maxmemory-policy
 	used, limit int64  // bytes
+	maxMemory   int64  // 0 if it has none, and limit is that of its machine
 }
 
 // checkMemory returns an error unless Valkey keeps all keys when it is full. The volatile policies would evict finished
@@ -72,7 +73,9 @@ func (r *Valkey) readMemory(ctx context.Context) {
 		return n
 	}
 	limit := cmp.Or(bytes("maxmemory"), bytes("total_system_memory"))
-	r.memory.last.Store(&serverMemory{policy: field("maxmemory_policy"), used: bytes("used_memory"), limit: limit})
+	r.memory.last.Store(&serverMemory{
+		policy: field("maxmemory_policy"), used: bytes("used_memory"), limit: limit, maxMemory: bytes("maxmemory"),
+	})
 }
 
 // Memory returns the bytes that Valkey used at the last reading, and its maxmemory or else its machine's memory. Both are
@@ -85,7 +88,11 @@ func (r *Valkey) Memory() (used, limit int64) {
 	return m.used, m.limit
 }
 
-func (r *Valkey) registerMemoryMetric() {
+func (r *Valkey) registerMemoryMetrics() {
+	r.trimmed = promauto.With(r.cfg.Registerer).NewCounter(prometheus.CounterOpts{
+		Name: "aquifer_replication_history_trimmed_total",
+		Help: "Old failed jobs and idempotency keys that the node has deleted from Valkey, because its memory was short.",
+	})
 	promauto.With(r.cfg.Registerer).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "aquifer_replication_valkey_memory_ratio",
 		Help: "Memory that Valkey uses, as a fraction of its maxmemory, or else of its machine's memory. 0 if Valkey does not show them.",

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/valkey-io/valkey-go"
 
@@ -41,25 +42,31 @@ func (p valkeyPlace) Renew(ctx context.Context, l Lease) (Renewal, error) {
 		return renewal, err
 	}
 	renewal.unconfirmed = !got.confirmed
+	if renewal.Fresh && renewal.hasRecords && !l.Continues(renewal.Checkpoints) {
+		r.lacksRecords.Store(true)
+	}
+	renewal.lacksRecords = r.lacksRecords.Load()
 	renewal.mayEvict = r.checkMemory(ctx, renewal.Fresh)
 	return renewal, nil
 }
 
 func parseRenewal(reply valkey.ValkeyMessage) (p Renewal, err error) {
 	parts, err := reply.ToArray()
-	if err != nil || len(parts) != 3 {
+	if err != nil || len(parts) != 4 {
 		return p, fmt.Errorf("unexpected reply to a renewal: %s", reply.String())
 	}
 	n, err := parts[0].AsIntSlice()
-	if err != nil || len(n) != 8 {
+	if err != nil || len(n) != 9 {
 		return p, fmt.Errorf("unexpected reply to a renewal: %s", reply.String())
 	}
 	p = Renewal{
 		Now: n[0], Fresh: n[1] == 1, Full: n[2] == 1, wanted: n[3] == 1, Inbox: int(n[4]), Taken: int(n[5]),
-		Counters: [2]int64(n[6:]),
+		Counters: [2]int64(n[6:]), hasRecords: n[8] == 1,
 	}
 	p.Checkpoints, _ = parts[2].ToString()
 	p.renewedAt, err = parts[1].AsIntMap()
+	keepers, _ := parts[3].AsStrSlice()
+	p.goneKeepers = slices.DeleteFunc(keepers, func(node string) bool { return p.renewedAt[node] != 0 })
 	return p, err
 }
 
@@ -78,8 +85,10 @@ func (p valkeyPlace) Write(ctx context.Context, b Batch) ([]Outcome, bool, error
 		_ = l.Connect(pinging) // replaces a connection that the server has closed since the last copy
 	}
 	writer := [...]string{Inserter: "insert", Updater: "update", bequest: "bequest"}[b.Writer]
-	args := make([]string, 0, 5+9*len(b.Writes))
+	args := make([]string, 0, 8+12*len(b.Writes))
 	args = append(args, b.Token, writer, strconv.FormatInt(b.After, 10), strconv.FormatInt(b.Counter, 10), r.codec.keyID())
+	args = append(args, strconv.FormatBool(r.memory.last.Load().isShort()), strconv.FormatBool(r.lacksRecords.Load()),
+		strconv.FormatInt(r.staleAfter(), 10))
 	for _, w := range b.Writes {
 		args = w.appendTo(args)
 	}
@@ -109,7 +118,9 @@ func (p valkeyPlace) Write(ctx context.Context, b Batch) ([]Outcome, bool, error
 // appendTo appends the write's fields to the arguments of a script.
 func (w Write) appendTo(args []string) []string {
 	return append(args, string(w.Op), w.ID.String(), strconv.Itoa(w.Moves), strconv.FormatInt(w.Keep, 10), w.Key,
-		valkey.BinaryString(w.Job), valkey.BinaryString(w.State), valkey.BinaryString(w.Payload), w.order)
+		valkey.BinaryString(w.Job), valkey.BinaryString(w.State), valkey.BinaryString(w.Payload), w.order,
+		strconv.FormatInt(w.history.lasts, 10), strconv.FormatInt(w.history.recordKeep, 10),
+		valkey.BinaryString(w.history.record))
 }
 
 func (p valkeyPlace) Inbox(ctx context.Context, handle func([]Copy) error) error {
@@ -187,10 +198,14 @@ func (p valkeyPlace) gave(ctx context.Context, peer string, jobs []Version) erro
 func (p valkeyPlace) original(ctx context.Context, id job.ID) (store.Holder, error) {
 	c, err := p.r.readCopy(ctx, p.r.scripts.original, id.String())
 	switch {
-	case errors.Is(err, store.ErrNotFound): // it has just expired or was withdrawn, so a retry gets the key
-		return store.Holder{}, CopyUnreadable(nil)
+	case errors.Is(err, store.ErrNotFound):
+		return p.r.readRecord(ctx, id)
 	case err != nil:
 		return store.Holder{}, err
 	}
-	return store.Holder{ID: id, Payload: c.Job.Request.Payload()}, nil
+	h := store.Holder{ID: id, Payload: c.Job.Request.Payload()}
+	if c.Snapshot().KeyHold(time.Now().UnixMilli()) == job.KeyHeldForRepeats {
+		h.OnlyRepeats, h.Fingerprint = true, c.Job.Request.Fingerprint()
+	}
+	return h, nil
 }
