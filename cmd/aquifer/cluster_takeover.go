@@ -11,7 +11,7 @@ import (
 type takeoverCommand struct {
 	Node   nonEmpty `arg:"" optional:"" name:"node" help:"The ID of the dead node, in any region."`
 	Region nonEmpty `placeholder:"NAME" help:"Take the jobs of all nodes of this lost region."`
-	All    bool     `help:"Also move the jobs for private and loopback addresses out of a lost region."`
+	All    bool     `help:"Also move the jobs for loopback addresses, and out of a lost region those for private ones."`
 	JSON   bool     `name:"json" help:"Print the node's response as JSON."`
 	nodeFlags
 }

@@ -83,12 +83,22 @@ groups:
           summary: "{{ $labels.instance }} rejects new jobs ({{ $labels.reason }})."
           description: Clients get 429. The reason names the admission limit that was exceeded.
       - alert: AquiferJobsNotReplicated
-        expr: aquifer_replication_up == 0 or aquifer_replication_jobs_without_copy > 0
+        # The only member of a cluster has no peer for its copies. Only a node that keeps them on peers has the last metric.
+        expr: >-
+          (aquifer_replication_up == 0 or aquifer_replication_jobs_without_copy > 0)
+          unless (aquifer_cluster_sharers == 1 and aquifer_replication_held_copies == 0)
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not copy its jobs to Valkey."
+          summary: "{{ $labels.instance }} keeps no copies of its jobs."
           description: A lost disk would lose these jobs. The replication state in /health names the cause.
+      - alert: AquiferNodeFenced
+        expr: aquifer_replication_fenced == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} holds back its copied jobs."
+          description: It cannot reach the members that may have taken them over. Run aquifer fleet at that node.
       - alert: AquiferValkeyNearlyFull
         expr: max by (job) (aquifer_replication_valkey_memory_ratio) > 0.8
         for: 5m

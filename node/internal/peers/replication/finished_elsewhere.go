@@ -46,7 +46,20 @@ func (w pendingWork) doneIn(s job.Snapshot) bool {
 
 // doneHere returns the IDs of the work that is done according to the local store.
 func (r *Replicator) doneHere(ctx context.Context, work []pendingWork) (ids []string) {
+	// A node that has offered a job to the dead one still has it, and runs it if that node does not confirm it.
+	offered := make(map[string]int)
+	if slices.ContainsFunc(work, func(w pendingWork) bool { return w.Version != nil }) {
+		for o, err := range r.cfg.Local.Offers(ctx) {
+			if err == nil && o.Peer != takenBy {
+				offered[o.Job.ID.String()] = o.Job.Moves
+			}
+		}
+	}
 	for _, w := range work {
+		if moves, ok := offered[w.ID]; ok && w.Version != nil && moves >= *w.Version {
+			ids = append(ids, w.ID)
+			continue
+		}
 		id, _ := job.ParseID(w.ID) // no job has the zero ID
 		if s, err := r.cfg.Local.Get(ctx, id); err == nil && w.doneIn(s) {
 			ids = append(ids, w.ID)

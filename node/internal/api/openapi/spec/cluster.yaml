@@ -27,10 +27,10 @@ paths:
         - headerToken: [admin]
       parameters:
         - {name: node, in: path, required: true, schema: {type: string, minLength: 1}}
-        - {name: all, in: query, schema: {type: boolean, default: false}, description: Also move the jobs for private and loopback addresses to another region.}
+        - {name: all, in: query, schema: {type: boolean, default: false}, description: "Also move the jobs for loopback addresses, and between regions those for private ones."}
       responses:
         "200":
-          description: The jobs were assigned to their tenants' owners, which adopt them.
+          description: Running nodes have the jobs, or are adopting them.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Takeover"}
@@ -231,11 +231,14 @@ components:
       type: object
       required: [state, encrypted, jobs_without_copy, jobs_to_adopt, unreadable_copies]
       properties:
-        state: {type: string, enum: [ok, unavailable, full, replicas_behind, evicting, unverified, superseded], description: New jobs get a copy only while it is ok.}
+        state: {type: string, enum: [ok, unavailable, no_holder, full, replicas_behind, evicting, unverified, superseded], description: New jobs get a copy only while it is ok.}
         encrypted: {type: boolean}
         jobs_without_copy: {type: integer, description: Unfinished jobs and pending webhooks that exist only on this node's disk.}
         jobs_to_adopt: {type: integer, description: Copies that this node has yet to restore.}
         unreadable_copies: {type: integer, description: Copies that this node cannot decrypt or decode.}
+        holder: {type: string, description: The member that has this node's copies. It is absent with Valkey.}
+        wards: {type: array, items: {type: string}, description: The members whose copies this node has.}
+        fenced: {type: boolean, description: "The node holds back its copied jobs, because others may have taken them over."}
     Cluster:
       type: object
       required: [self, members, nodes, algorithm, provider, state]

@@ -176,7 +176,7 @@ components:
     Durability:
       type: string
       enum: [flush, sync, replicated]
-      description: With `flush`, a job survives a crash of the process. With `sync`, a job also survives a power failure. With `replicated`, it has a copy in Valkey and survives the loss of the disk.
+      description: With `flush`, a job survives a crash of the process. With `sync`, a job also survives a power failure. With `replicated`, it has a copy on another member or in Valkey, and survives the loss of the disk.
     IdempotencyScope:
       type: string
       enum: [user, shared]

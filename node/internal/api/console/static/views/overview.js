@@ -95,7 +95,17 @@ function resources({ memory_mb: memory, db_bytes: store }) {
 
 const allClear = ({ faults, down_hosts: down }) => (faults?.length === 0 && !down ? ["no faults in the fleet"] : []);
 
-const copies = (replication) => (replication ? [`${plural(replication.jobs_without_copy, "job")} without a copy`] : []);
+function copies(replication) {
+  if (!replication) return [];
+  const { holder, wards, jobs_without_copy: uncopied } = replication;
+  return [holder && `copies at ${holder}`, `${plural(uncopied, "job")} without a copy`, wards && `holds the copies of ${wards.join(", ")}`].filter(Boolean);
+}
+
+const holderProblems = new Map([
+  ["no_holder", "has stopped, or cannot keep copies."],
+  ["unavailable", "does not respond."],
+  ["full", "is short of disk space."],
+]);
 
 const replicationProblems = new Map([
   ["unavailable", "Valkey is unavailable."],
@@ -107,7 +117,11 @@ const replicationProblems = new Map([
 ]);
 
 function replicationNotice(replication) {
-  const problem = replicationProblems.get(replication?.state);
+  if (replication?.fenced) {
+    return notice("warn", "The node holds back its copied jobs.", "It cannot reach the members that may have taken them over. The fleet's faults have the command.");
+  }
+  const { holder, state } = replication ?? {};
+  const problem = holder && holderProblems.has(state) ? `The holder ${holder} ${holderProblems.get(state)}` : replicationProblems.get(state);
   if (problem) {
     return notice("warn", "New jobs are not replicated.", problem);
   }
