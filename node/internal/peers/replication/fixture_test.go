@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -38,6 +39,8 @@ type world struct {
 	t                *testing.T
 	target, receiver *httptest.Server
 	receiverDown     atomic.Bool
+	holder           *member           // nil with Valkey
+	addresses        map[string]string // of the members, if the copies are at a holder
 
 	mu       sync.Mutex
 	calls    map[string][]string // the nodes that have sent each job, by its key
@@ -176,10 +179,12 @@ func (l *logBuffer) Write(p []byte) (int, error) {
 	return l.text.Write(p)
 }
 
-func (l *logBuffer) has(text string) bool {
+func (l *logBuffer) has(text string) bool { return l.count(text) > 0 }
+
+func (l *logBuffer) count(text string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return strings.Contains(l.text.String(), text)
+	return strings.Count(l.text.String(), text)
 }
 
 // member returns a member with an empty disk that does not run yet.
@@ -200,11 +205,11 @@ func (w *world) start(id string, env ...string) *member {
 func (m *member) build(env ...string) *node.Node {
 	t := m.w.t
 	t.Helper()
-	cfg, _, err := node.FromEnv(append(append([]string{
+	cfg, _, err := node.FromEnv(slices.Concat([]string{
 		"AQUIFER_LISTEN=127.0.0.1:0", "AQUIFER_NODE_ID=" + m.id, "DB_PATH=" + filepath.Join(m.dir, "db"), "AQUIFER_RESULT_MAX_BYTES=9",
 		"AQUIFER_SHUTDOWN_QUIESCE_MS=0", "AQUIFER_MAX_SYNC_LAG_MS=0", "AQUIFER_RETRY_MAX_BACKOFF_SECONDS=1", "AQUIFER_TAKEOVER_SECONDS=3600",
 		"AQUIFER_REPLICATION=valkey", "AQUIFER_REPLICATION_KEYS=" + strings.Repeat("k", 32), "AQUIFER_VALKEY_URL=redis://" + m.cable.Addr().String(),
-	}, m.env...), env...), "host")
+	}, m.holderEnv(), m.env, env), "host")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -238,6 +243,10 @@ func (m *member) run(env ...string) {
 		m.address = n.Addr().String()
 	case <-ended:
 		t.FailNow()
+	}
+	if m.w.addresses != nil && m.id != holderID {
+		m.awaitState("ok")
+		m.w.until("the node is ready", func() bool { return m.Ready(t.Context()) == nil })
 	}
 }
 

@@ -17,14 +17,13 @@ import (
 
 func TestEmptyDiskGetsEverythingBack(t *testing.T) {
 	for _, backend := range []string{"pebble", "sqlite"} {
-		t.Run(backend, func(t *testing.T) {
-			w := newWorld(t)
+		inBothPlaces(t, func(t *testing.T, w *world) {
 			a := w.start("a", "AQUIFER_STORE_BACKEND="+backend)
 			done := a.submit(w.job("ada", "done"), "replicated")
-			w.until("the copy is finished", func() bool { return w.field(done, "finished") == "1" })
+			a.awaitJob(done, job.Completed, job.WebhookDelivered)
 			w.receiverDown.Store(true)
 			pending := a.submit(w.job("ada", "pending"), "replicated")
-			w.until("the copy has the payload", func() bool { return w.field(pending, "payload") != "" })
+			a.awaitJob(pending, job.Completed, job.WebhookPending)
 			a.pause()
 			a.submit(w.job("ada", "queued"), "replicated")
 			later := w.job("ada", "later")
@@ -36,11 +35,11 @@ func TestEmptyDiskGetsEverythingBack(t *testing.T) {
 			if _, err := a.Cancel(t.Context(), cancelled); err != nil {
 				t.Fatal(err)
 			}
-			w.until("the cancellation is copied", func() bool { return w.field(cancelled, "finished") == "1" })
 			a.die()
 
 			w.receiverDown.Store(false)
 			a = w.start("a", "AQUIFER_STORE_BACKEND="+backend)
+			a.resume() // a member remembers the pause
 			w.awaitWebhooks(3)
 			a.awaitCopied()
 			w.checkSentOnce(3)
@@ -54,7 +53,8 @@ func TestEmptyDiskGetsEverythingBack(t *testing.T) {
 			if again := a.submit(w.job("ada", "done"), ""); again != done {
 				t.Errorf("the key has the job %s, want %s", again, done)
 			}
-			if w.number("PTTL", prefix+"job:"+done) <= 0 || w.number("PTTL", prefix+"job:"+delayed) != -1 {
+			expiresRightly := w.number("PTTL", prefix+"job:"+done) > 0 && w.number("PTTL", prefix+"job:"+delayed) == -1
+			if w.addresses == nil && !expiresRightly {
 				t.Error("only the copy of a finished job must expire")
 			}
 		})
@@ -62,17 +62,18 @@ func TestEmptyDiskGetsEverythingBack(t *testing.T) {
 }
 
 func TestInterruptedAttemptCountsAsACrash(t *testing.T) {
-	w := newWorld(t)
+	inBothPlaces(t, interruptedAttemptCountsAsACrash)
+}
+
+func interruptedAttemptCountsAsACrash(t *testing.T, w *world) {
 	a := w.start("a", "AQUIFER_SHUTDOWN_TIMEOUT_SECONDS=1")
 	once := w.job("ada", "hang-once")
 	once.MaxRetries, once.WebhookURL = new(0), ""
 	a.pause()
 	onceID, againID := a.submit(once, "replicated"), a.submit(w.job("ada", "hang-again"), "replicated")
-	queued := []string{w.field(onceID, "state"), w.field(againID, "state")}
 	a.resume()
-	w.until("both attempts are copied", func() bool {
-		return len(w.sent()) == 2 && len(w.field(onceID, "state")) > len(queued[0]) && len(w.field(againID, "state")) > len(queued[1])
-	})
+	w.until("both attempts have begun", func() bool { return len(w.sent()) == 2 })
+	a.flush()
 	a.die()
 
 	a = w.start("a")
@@ -84,8 +85,9 @@ func TestInterruptedAttemptCountsAsACrash(t *testing.T) {
 	}
 }
 
-func TestRacingDuplicatesLeaveOneCopy(t *testing.T) {
-	w := newWorld(t)
+func TestRacingDuplicatesLeaveOneCopy(t *testing.T) { inBothPlaces(t, racingDuplicatesLeaveOneCopy) }
+
+func racingDuplicatesLeaveOneCopy(t *testing.T, w *world) {
 	a := w.start("a")
 	a.pause()
 	var clients sync.WaitGroup
@@ -97,9 +99,12 @@ func TestRacingDuplicatesLeaveOneCopy(t *testing.T) {
 		})
 	}
 	clients.Wait()
-	if n := w.number("ZCARD", prefix+"held:a"); n != 20 {
-		t.Errorf("20 keys have %d copies", n)
-	}
+	a.die()
+	a = w.start("a")
+	a.resume()
+	a.awaitCopied()
+	w.awaitWebhooks(20)
+	w.checkSentOnce(20)
 }
 
 func TestJobsAreCopiedWhenValkeyRecovers(t *testing.T) {

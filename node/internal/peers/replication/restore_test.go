@@ -40,8 +40,7 @@ func restore(t *testing.T, archive io.Reader) string {
 
 func TestRestoredBackupCatchesUpWithTheCopies(t *testing.T) {
 	for _, variant := range []string{"pebble", "sqlite", "pebble after a takeover"} {
-		t.Run(variant, func(t *testing.T) {
-			w := newWorld(t)
+		inBothPlaces(t, func(t *testing.T, w *world) {
 			backend, _, takenOver := strings.Cut(variant, " ")
 			a := w.start("a", "AQUIFER_STORE_BACKEND="+backend, "AQUIFER_ADMIN_TOKENS="+strings.Repeat("t", 32))
 			a.pause()
@@ -58,15 +57,15 @@ func TestRestoredBackupCatchesUpWithTheCopies(t *testing.T) {
 				t.Fatal(err)
 			}
 			a.resume()
-			w.until("the outcomes are copied", func() bool {
-				return w.field(done, "finished") == "1" && w.field(cancelled, "finished") == "1" && w.field(pending, "payload") != ""
-			})
+			a.awaitJob(done, job.Completed, job.WebhookDelivered)
+			a.awaitJob(pending, job.Completed, job.WebhookPending)
+			a.flush()
 			a.pause()
 			a.submit(w.job("ada", "newer"), "replicated")
 			a.die()
 			heir := a
 			if takenOver {
-				heir = w.start("b", "AQUIFER_TAKEOVER_SECONDS=1")
+				heir = w.takeOver()
 				w.awaitWebhooks(2)
 			}
 

@@ -7,13 +7,13 @@ import (
 )
 
 func TestNewWebhookHeadersAndDropsReachTheCopy(t *testing.T) {
-	for name, outage := range map[string]bool{"at once": false, "after an outage and a restart": true} {
-		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+	for _, outage := range []bool{false, true} {
+		inBothPlaces(t, func(t *testing.T, w *world) {
 			w.receiverDown.Store(true)
 			a := w.start("a")
 			id := a.submit(w.job("ada", "hooked"), "replicated")
-			w.until("the copy has the payload", func() bool { return w.field(id, "payload") != "" })
+			a.awaitJob(id, job.Completed, job.WebhookPending)
+			a.flush()
 			if outage {
 				a.cable.cut()
 			}
@@ -24,8 +24,9 @@ func TestNewWebhookHeadersAndDropsReachTheCopy(t *testing.T) {
 			if outage {
 				a.die()
 				a.run()
-				w.until("the drop is copied", func() bool { return w.field(id, "finished") == "1" })
+				w.until("the drop is copied", func() bool { return a.log.count("checked the copies of all jobs") == 2 })
 			}
+			a.flush()
 			a.die()
 
 			w.receiverDown.Store(false)
