@@ -77,8 +77,8 @@ func TestRestoredBackupCatchesUpWithTheCopies(t *testing.T) {
 			heir.awaitJob(done, job.Completed, job.WebhookDelivered)
 			heir.awaitJob(cancelled, job.Failed, job.WebhookNone)
 			heir.awaitJob(pending, job.Completed, job.WebhookPending)
-			if takenOver && a.backlog() != 0 {
-				t.Errorf("the restored node has %d jobs", a.backlog())
+			if takenOver {
+				w.until("the restored node has no work", func() bool { return a.backlog() == 0 })
 			}
 			w.checkSentOnce(3)
 		})
