@@ -38,6 +38,7 @@ func (w *peerWiring) loadCensus(ctx context.Context) error {
 	}
 	t.FoundNoCopies = func() bool { return w.storage.replicator == nil }
 	if r := w.storage.valkey; r != nil {
+		t.FoundNoCopies = r.FoundNoCopies
 		t.TakenOver = func(e census.Entry) bool { return !e.AtHolder && r.TakenOver(e.ID) && !r.LostSince(e.At) }
 	}
 	if h := w.storage.holders; h != nil {

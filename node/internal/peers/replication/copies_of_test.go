@@ -31,3 +31,17 @@ func TestFleetHealthCountsTheCopiesOfADeadNode(t *testing.T) {
 	w.Kill()
 	b.awaitFault("b cannot reach Valkey at 127.0.0.1:")
 }
+
+func TestFleetHealthReportsTheJobsThatWereLostWithBothDiskAndValkey(t *testing.T) {
+	w := newWorld(t)
+	nodes := w.startCluster([]string{"a", "b"}, nil)
+	a, b := nodes["a"], nodes["b"]
+	a.pause()
+	a.submitOwned(3)
+	a.die()
+	b.awaitFault("It held 3 jobs")
+	w.Do("FLUSHALL")
+	a.dir = t.TempDir()
+	a.run()
+	b.awaitFault("Node a has returned with another disk, and has lost 3 jobs")
+}

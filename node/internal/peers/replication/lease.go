@@ -25,6 +25,8 @@ type lease struct {
 	undropped atomic.Pointer[map[job.ID]bool]
 	// overruled is set once the place has rejected a write to a copy that has moved. That may precede the view which counts taken jobs.
 	overruled atomic.Bool
+	// foundNothing is set if the first renewal has shown no lease, copy or taken job of an earlier process.
+	foundNothing atomic.Bool
 	// predecessor is the token of the previous process on the local store, which cannot be running any more.
 	predecessor string
 
@@ -136,6 +138,9 @@ func (r *Replicator) applyRenewal(renewal Renewal, confirmed [2]int64) {
 		}
 	}
 	p.completeAt, p.since = last.completeAt, last.since
+	if last.Now == 0 {
+		l.foundNothing.Store(p.Checkpoints == "" && p.Inbox == 0 && p.Taken == 0)
+	}
 	if lost && last.Now > 0 && r.shared != nil { // a new holder is no news
 		r.cfg.Logger.Warn(r.place.Name() + " has lost writes or the lease was revoked; copying all jobs again")
 		p.completeAt = p.Now + r.staleAfter()
@@ -160,6 +165,9 @@ func (r *Replicator) applyRenewal(renewal Renewal, confirmed [2]int64) {
 	}
 	l.view.Store(p)
 }
+
+// FoundNoCopies reports whether Valkey had no trace of this node when the process first reached it.
+func (r *Valkey) FoundNoCopies() bool { return r.lease.foundNothing.Load() }
 
 // confirmedCounters returns the counters of the writers' last confirmed batches.
 func (r *Replicator) confirmedCounters() [2]int64 {
