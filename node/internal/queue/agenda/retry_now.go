@@ -28,9 +28,20 @@ func (a *Agenda) RetryNow(ctx context.Context, lanes store.Lanes, host string) e
 // RetryEarly returns scheduled retries to their queues. It skips those that have changed meanwhile.
 func (a *Agenda) RetryEarly(ctx context.Context, retries []store.Due) error {
 	for batch := range slices.Chunk(retries, dueBatch) {
+		batch = slices.DeleteFunc(slices.Clone(batch), func(d store.Due) bool { return a.isQueued(ctx, d) })
 		if _, failed := a.processAll(ctx, batch); failed > 0 {
 			return fmt.Errorf("the store has failed to queue %d retries", failed)
 		}
 	}
 	return ctx.Err()
+}
+
+// isQueued reports whether a retry has already returned to its queue. A second reservation would replace its position
+// there, and the queue could then neither withdraw it nor end its suspension.
+func (a *Agenda) isQueued(ctx context.Context, d store.Due) bool {
+	s, err := a.Store.Get(ctx, d.ID)
+	if d.Kind == store.DueDelivery {
+		return err == nil && s.Webhook.Order != 0
+	}
+	return err == nil && s.State.Order != 0
 }
