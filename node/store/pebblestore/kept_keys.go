@@ -141,7 +141,7 @@ func (s *Store) importKey(ctx context.Context, c *change, k store.KeptKey) error
 		return err
 	}
 	if _, _, err := s.getJob(k.ID); !errors.Is(err, store.ErrNotFound) {
-		return nil //nolint:nilerr // the job is here, even if it is unreadable
+		return nil // the job is here, even if it is unreadable
 	}
 	c.set(appendKey(nil, k.Key), slices.Concat(k.ID[:], k.Payload[:]))
 	c.keys = append(c.keys, k.Key)

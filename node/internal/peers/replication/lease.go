@@ -142,7 +142,7 @@ func (r *Replicator) applyRenewal(renewal Renewal, confirmed [2]int64) {
 		l.foundNothing.Store(p.Checkpoints == "" && p.Inbox == 0 && p.Taken == 0)
 	}
 	if lost && last.Now > 0 && r.shared != nil { // a new holder is no news
-		r.cfg.Logger.Warn(r.place.Name() + " has lost writes or the lease was revoked; copying all jobs again")
+		r.cfg.Logger.Warn("valkey has lost writes or the lease was revoked; copying all jobs again")
 		p.completeAt = p.Now + r.staleAfter()
 	}
 	switch {

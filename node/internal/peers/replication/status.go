@@ -79,7 +79,7 @@ func (r *Replicator) setState(s state, cause error) {
 	case s == noHolder:
 		r.cfg.Logger.Info("new jobs get no copy until a member can hold it")
 	case s == healthy:
-		r.cfg.Logger.Info("replicating jobs to "+r.place.Name(), "encrypted", len(r.cfg.Keys) > 0)
+		r.cfg.Logger.Info("replicating jobs", "to", r.place.Name(), "encrypted", len(r.cfg.Keys) > 0)
 	case cause == nil:
 		r.cfg.Logger.Warn("new jobs are not replicated", "state", s.String())
 	default:

@@ -91,7 +91,7 @@ func (r *Replicator) Flush(deadline time.Time) {
 		}
 		failed := err != nil && r.state() != noHolder
 		if failed || r.withoutCopy() > 0 {
-			r.cfg.Logger.Warn("stopping with changes that "+r.place.Name()+" lacks", "jobs_without_copy", r.withoutCopy(), "error", err)
+			r.cfg.Logger.Warn("stopping with changes that have no copy", "jobs_without_copy", r.withoutCopy(), "error", err)
 		}
 		r.logFailure(ctx, errors.Join(r.checkpoint(ctx), r.release(ctx)))
 	})
