@@ -68,9 +68,7 @@ func (s *Service) Adopt(ctx context.Context, from *transcriptcopy.Store, group [
 	}
 	found := s.searchEverywhere(keys)
 	for _, c := range group {
-		// The holder has missed a move if the transcript has since been on another node.
-		other := found.copiesOf(c.Key)[c.Epoch]
-		if other.Branch() == c.Branch() && (other.Moves > c.Moves || (other.Left && other.Moves == c.Moves)) {
+		if outdates(found.copiesOf(c.Key)[c.Epoch].Copy, c) {
 			outdated = append(outdated, c.Key)
 		} else {
 			list = append(list, transcriptmove.Position{Key: c.Key})
@@ -96,6 +94,21 @@ func (s *Service) Adopt(ctx context.Context, from *transcriptcopy.Store, group [
 		s.announce(adopted...)
 	}
 	return errors.Join(err, from.Remove(ctx, adopted, true), from.Remove(ctx, outdated, false))
+}
+
+// outdates reports whether a transcript that a node has reported makes a holder's copy needless.
+func outdates(other, held transcriptmove.Copy) bool {
+	last := held.Bounds().At(held.Newest)
+	switch {
+	case other.Epoch != held.Epoch, other.Branch() != held.Branch():
+		return false
+	case other.Moves != held.Moves:
+		return other.Moves > held.Moves // the holder has missed a move
+	case other.Left:
+		return true
+	}
+	// The node has the ward's disk, as under a new ID, unless it has only an earlier backup of that.
+	return other.Newest >= held.Newest && other.Bounds().StreamID(last) == held.Bounds().StreamID(last)
 }
 
 // acceptCopies stores copies as this node's transcripts. It reports for each that it has finished whether the store has

@@ -266,3 +266,22 @@ func TestChatThatALostDiskTookIsMarkedAlsoAfterRestarts(t *testing.T) {
 		w.expectHistory(b, later)
 	})
 }
+
+func TestNewIDOnTheSameDiskKeepsItsTranscripts(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		nodes, chat := w.cluster("gossip", "", "a", "b", "c"), w.chatOf("s", "d", "b", "a", "c")
+		a, b := nodes[0], nodes[1]
+		chat.recordedBy(b, a)
+		b.Kill(nodetest.ProcessDeath)
+		b.Configure(func(c *node.Config) { c.NodeID, c.Cluster.SelfID = "d", "d" })
+		b.Start()
+		time.Sleep(3 * time.Second)
+		otherTab := chat.dial(b, http.StatusSwitchingProtocols)
+		defer otherTab.CloseNow()
+		for range 7 {
+			chat.recordedBy(b, b)
+			time.Sleep(3 * time.Second)
+		}
+		w.expectOneTranscriptEach(1, nodes...)
+	})
+}
