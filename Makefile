@@ -236,7 +236,7 @@ bench: build $(RELEASED_NODE) bench-fanout ## Run the Go benchmarks, then check 
 	bin/aquifer-bench cost --old $(RELEASED_NODE) $(if $(LONG),,--rounds 1)
 	bin/aquifer-bench cost --old $(RELEASED_NODE) --pool $(if $(LONG),,--rounds 1 --requests 3200)
 	go -C e2e/jetstream build -o $(CURDIR)/bin/ .
-	bin/aquifer-bench gate --peer jetstream=bin/jetstream $(if $(LONG),--long,--rounds 3 --jobs 20000)
+	bin/aquifer-bench gate --three --peer jetstream=bin/jetstream $(if $(LONG),--long,--rounds 3 --jobs 20000)
 	bin/aquifer-bench pace $(if $(LONG),,--quick)
 	bin/aquifer-bench proxy $(BENCH_SHORT)
 	$(BENCH_ROUTE) --web --sizes 1

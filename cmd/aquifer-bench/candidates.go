@@ -58,7 +58,7 @@ func forwardedCandidate(setup nodeSetup) candidate {
 		if err != nil {
 			return nil, err
 		}
-		entry.forwardsTo = behind
+		entry.next = behind
 		return entry, nil
 	}}
 }

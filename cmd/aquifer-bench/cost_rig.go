@@ -72,7 +72,7 @@ func (c *costCmd) measureJobs(ctx context.Context, servers rig) (s costSample, e
 	if err != nil {
 		return s, err
 	}
-	r.template.host, r.oddHost = b[0].Addr, b[1].Addr
+	r.template.host, r.otherHosts = b[0].Addr, []string{b[1].Addr}
 	s, err = c.sample(ctx, b, r.closed)
 	err = errors.Join(err, servers.Stop(stopTimeout), r.sinks.close())
 	if err != nil {

@@ -35,7 +35,7 @@ func TestBothBuildsGetHalfOfTheJobs(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := load{
-		template: requestTemplate{host: b[0].Addr, targets: []string{"target"}, tenants: 1}, oddHost: b[1].Addr,
+		template: requestTemplate{host: b[0].Addr, targets: []string{"target"}, tenants: 1}, otherHosts: []string{b[1].Addr},
 		ledger: newLedger(20), clk: clk, arrivals: newClosedLoop(clk, nil, 0, 20), conns: 3,
 	}
 	if err := l.run(t.Context()); err != nil || counts[0].Load() != 10 || counts[1].Load() != 10 {

@@ -11,12 +11,13 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
-// dispatcher is the running system under test: a node, the relay, a peer, or a node that forwards to a second node.
+// dispatcher is the running system under test: a node, the relay, a peer, or the first process of a cluster.
 type dispatcher struct {
 	*harness.Supervisor
 	debug      string      // host:port of the debug listener; empty if there is none
 	data       string      // directory of a node's store
-	forwardsTo *dispatcher // the node that this one forwards to; nil if it runs the jobs itself
+	next       *dispatcher // the next process of its cluster, or nil
+	otherHosts []string    // the other processes that clients call
 	workers    []int       // the IDs of a peer's subprocesses
 }
 

@@ -20,6 +20,7 @@ type gateCmd struct {
 	Jobs   int  `help:"Jobs that are measured per run." default:"40000"`
 	Warmup int  `help:"Warm-up jobs before the measured ones." default:"2000"`
 	Long   bool `help:"Also run ten times the jobs, and report the latency at 1,000 jobs/s."`
+	Three  bool `help:"Also run clusters of three: nodes with and without copies, and the peer named jetstream."`
 	JSON   bool `name:"json" help:"Print JSON instead of tables."`
 }
 
@@ -27,7 +28,7 @@ type gateCmd struct {
 func (gateCmd) Help() string {
 	return `Runs the node in both durability modes, the relay and the peers in turn, then the node and the relay
 with HTTP/2, and prints each ratio next to its goal. A peer has a goal if it is named jetstream, and then
-also runs with --sync.
+also runs with --sync. With --three, it also gets --cluster and --routes.
 
 The exit code is 1 if a job was lost, altered or duplicated. A missed goal does not affect it, because
 the figures depend on the machine and its load.`
@@ -60,6 +61,7 @@ type gateReport struct {
 	Checks  []check   `json:"checks"`
 	Closed  []summary `json:"closed_loop"`
 	HTTP2   []summary `json:"closed_loop_http2"`
+	Three   []summary `json:"three_machines"`     // only with --three
 	Open    []summary `json:"at_1000_per_second"` // only with --long
 }
 
@@ -102,6 +104,11 @@ func (c *gateCmd) compare(ctx context.Context, dir string, s commandline.Streams
 	if rep.HTTP2, err = c.series(ctx, []candidate{relay, node}, http2, s); err != nil {
 		return err
 	}
+	if c.Three {
+		if rep.Three, err = c.series(ctx, c.clustersOfThree(env), plain, s); err != nil {
+			return err
+		}
+	}
 	if c.Long {
 		plain.Rate, plain.Jobs = 1000, min(5000, c.Jobs)
 		if rep.Open, err = c.series(ctx, []candidate{relay, node, flushed}, plain, s); err != nil {
@@ -114,7 +121,7 @@ func (c *gateCmd) compare(ctx context.Context, dir string, s commandline.Streams
 	} else {
 		err = writeTables(s.Out, checksTable("mode", rep.Checks))
 	}
-	return errors.Join(err, verdicts(slices.Concat(rep.Closed, rep.HTTP2, rep.Open)))
+	return errors.Join(err, verdicts(slices.Concat(rep.Closed, rep.HTTP2, rep.Three, rep.Open)))
 }
 
 // series runs the rounds of one workload, and prints their tables unless the output is JSON.

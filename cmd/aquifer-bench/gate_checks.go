@@ -16,6 +16,7 @@ func checks(rep gateReport) []check {
 		{rep.Closed, nodeDefault, relayName, "jobs/s to the relay's", 0.95},
 		{rep.HTTP2, nodeDefault, relayName, "jobs/s to the relay's, with HTTP/2", 0.85},
 		{rep.Closed, nodeDefault, nodeFlush, "jobs/s to the flush mode's", 0.8},
+		{rep.Three, threeNodes, threeJetStreams, "jobs/s to those of three JetStream replicas that sync", 2},
 	} {
 		if ratio, ran := findSummary(goal.series, goal.mode).Ratios[goal.baseline]; ran {
 			list = append(list, atLeast(goal.mode, goal.figure, ratio.Median, goal.least))
@@ -27,9 +28,13 @@ func checks(rep gateReport) []check {
 			atMost(nodeDefault, "time per job at ten times the jobs", ratio.Median, 1.2),
 			atMost(nodeDefault, "peak RSS per job at ten times the jobs", long.PeakRSS.Median/longFactor/usual.PeakRSS.Median, 1.2))
 	}
+	if uncopied := findSummary(rep.Three, threeUncopied).CPUSeconds.Median; uncopied > 0 {
+		copied := findSummary(rep.Three, threeNodes).CPUSeconds.Median
+		list = append(list, atMost(threeNodes, "CPU time per job to that without copies", copied/uncopied, 1.35))
+	}
 	// Lost and duplicated jobs fail the run. Rejected jobs do not, but they distort its figures.
 	var rejected int
-	for _, s := range slices.Concat(rep.Closed, rep.HTTP2, rep.Open) {
+	for _, s := range slices.Concat(rep.Closed, rep.HTTP2, rep.Three, rep.Open) {
 		rejected += s.Tally.Refused
 	}
 	return append(list, atMost("all", "refused", float64(rejected), 0))

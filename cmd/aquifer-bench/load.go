@@ -14,12 +14,12 @@ import (
 
 // load submits jobs over a number of connections, one request at a time on each.
 type load struct {
-	template requestTemplate
-	oddHost  string // gets the jobs with odd numbers, unless it is empty
-	ledger   *ledger
-	clk      clock
-	arrivals arrivals
-	conns    int
+	template   requestTemplate
+	otherHosts []string // get the jobs in turn with the template's host
+	ledger     *ledger
+	clk        clock
+	arrivals   arrivals
+	conns      int
 	// retryDelay is the wait before an unacknowledged request is sent again with the same key. If it is 0, the job counts as rejected
 	// instead.
 	retryDelay time.Duration
@@ -37,8 +37,8 @@ func (l *load) run(ctx context.Context) (rejection error) {
 
 func (l *load) work(ctx context.Context) (rejection error) {
 	conns := []conn{{addr: l.template.host}}
-	if l.oddHost != "" {
-		conns = append(conns, conn{addr: l.oddHost})
+	for _, host := range l.otherHosts {
+		conns = append(conns, conn{addr: host})
 	}
 	defer func() {
 		for i := range conns {

@@ -61,7 +61,7 @@ func (r *run) against(ctx context.Context, servers rig, who candidate, w workloa
 	if err != nil {
 		return result{}, err
 	}
-	r.template.host, r.template.orderKeys = d.Addr, who.orderKeys
+	r.template.host, r.otherHosts, r.template.orderKeys = d.Addr, d.otherHosts, who.orderKeys
 	if err := r.closed(ctx, 0, w.Warmup); err != nil {
 		return result{}, fmt.Errorf("warm-up: %w", err)
 	}
@@ -108,7 +108,7 @@ func (r *run) meter(d *dispatcher) (reading, error) {
 		}
 		sum.harness += u.CPU
 	}
-	for ; d != nil; d = d.forwardsTo {
+	for ; d != nil; d = d.next {
 		u, err := d.Usage()
 		if err != nil {
 			return reading{}, err

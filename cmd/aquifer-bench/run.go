@@ -21,7 +21,7 @@ type run struct {
 	tokens     tokens
 	sinks      *sinks
 	template   requestTemplate
-	oddHost    string // see load.oddHost
+	otherHosts []string // see load.otherHosts
 	stall      time.Duration
 	conns      int
 	retryDelay time.Duration // see load.retryDelay
@@ -80,7 +80,10 @@ func (r *run) settled() bool {
 func (r *run) submit(ctx context.Context, a arrivals, settled func() bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	l := load{template: r.template, oddHost: r.oddHost, ledger: r.ledger, clk: r.clk, arrivals: a, conns: r.conns, retryDelay: r.retryDelay}
+	l := load{
+		template: r.template, otherHosts: r.otherHosts, ledger: r.ledger, clk: r.clk, arrivals: a, conns: r.conns,
+		retryDelay: r.retryDelay,
+	}
 	var group errgroup.Group
 	if open, ok := a.(*openLoop); ok {
 		group.Go(func() error { return open.run(ctx) })

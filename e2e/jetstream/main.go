@@ -11,9 +11,13 @@ import (
 	"fmt"
 	"log"
 	"net/http"
+	"net/netip"
+	"net/url"
 	"os"
 	"os/signal"
 	"runtime/debug"
+	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -32,18 +36,41 @@ func main() {
 	listen := flag.String("listen", "127.0.0.1:8080", "host:port to listen on")
 	dir := flag.String("dir", ".", "directory of the file store")
 	syncAlways := flag.Bool("sync", false, "sync each write to disk, as with sync_interval: always")
+	cluster := flag.String("cluster", "", "host:port on which this server listens for the others of its cluster")
+	routes := flag.String("routes", "", "the --cluster of all servers, separated by commas; each has a replica of the stream")
 	flag.Parse()
 	debug.SetGCPercent(300)
-	if err := run(*listen, *dir, *syncAlways); err != nil {
+	options := &server.Options{JetStream: true, StoreDir: *dir, SyncAlways: *syncAlways, DontListen: true, NoSigs: true}
+	if *cluster != "" {
+		if err := joinCluster(options, *cluster, strings.Split(*routes, ",")); err != nil {
+			log.Fatal(err)
+		}
+	}
+	if err := run(*listen, options); err != nil {
 		log.Fatal(err)
 	}
 }
 
+// joinCluster makes the server one of a cluster. Such a server must also listen for clients.
+func joinCluster(o *server.Options, self string, all []string) error {
+	at, err := netip.ParseAddrPort(self)
+	if err != nil {
+		return fmt.Errorf("--cluster: %w", err)
+	}
+	o.ServerName = "server-" + strconv.Itoa(int(at.Port()))
+	o.DontListen, o.Host, o.Port = false, at.Addr().String(), server.RANDOM_PORT
+	o.Cluster = server.ClusterOpts{Name: "jobs", Host: at.Addr().String(), Port: int(at.Port())}
+	for _, address := range all {
+		o.Routes = append(o.Routes, &url.URL{Scheme: "nats", Host: address})
+	}
+	return nil
+}
+
 // run serves until SIGTERM or SIGINT.
-func run(listen, dir string, syncAlways bool) error {
+func run(listen string, options *server.Options) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
-	broker, err := server.NewServer(&server.Options{JetStream: true, StoreDir: dir, SyncAlways: syncAlways, DontListen: true, NoSigs: true})
+	broker, err := server.NewServer(options)
 	if err != nil {
 		return fmt.Errorf("configure NATS: %w", err)
 	}
@@ -61,7 +88,7 @@ func run(listen, dir string, syncAlways bool) error {
 	if err != nil {
 		return fmt.Errorf("open JetStream: %w", err)
 	}
-	messages, err := subscribe(ctx, js)
+	messages, err := awaitQueue(ctx, js, max(1, len(options.Routes)))
 	if err != nil {
 		return err
 	}
@@ -73,11 +100,23 @@ func run(listen, dir string, syncAlways bool) error {
 	return serve(ctx, listen, js)
 }
 
+// awaitQueue is subscribe, which fails until the other servers of a cluster have started.
+func awaitQueue(ctx context.Context, js jetstream.JetStream, replicas int) (jetstream.MessagesContext, error) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		try, cancel := context.WithTimeout(ctx, 2*time.Second)
+		messages, err := subscribe(try, js, replicas)
+		cancel()
+		if err == nil || replicas == 1 || ctx.Err() != nil || time.Now().After(deadline) {
+			return messages, err
+		}
+	}
+}
+
 // subscribe creates the work queue and its consumer, and starts to pull jobs.
-func subscribe(ctx context.Context, js jetstream.JetStream) (jetstream.MessagesContext, error) {
+func subscribe(ctx context.Context, js jetstream.JetStream, replicas int) (jetstream.MessagesContext, error) {
 	// With the default persist mode, an acknowledged job survives a crash of the process, as it does in a node's flush mode.
 	stream, err := js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
-		Name: "JOBS", Subjects: []string{subject},
+		Name: "JOBS", Subjects: []string{subject}, Replicas: replicas,
 		Retention: jetstream.WorkQueuePolicy, Storage: jetstream.FileStorage, Duplicates: 24 * time.Hour,
 	})
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // Rig is a temporary directory and the servers that run in it. It is not safe for concurrent use.
@@ -36,6 +38,16 @@ func WithRig(parent, prefix string, use func(*Rig) error) (err error) {
 func (r *Rig) Start(ctx context.Context, s *Supervisor) error {
 	r.servers = append(r.servers, s)
 	return s.Start(ctx)
+}
+
+// StartTogether is Start for servers that are ready only once the others run.
+func (r *Rig) StartTogether(ctx context.Context, servers ...*Supervisor) error {
+	r.servers = append(r.servers, servers...)
+	var starting errgroup.Group
+	for _, s := range servers {
+		starting.Go(func() error { return s.Start(ctx) })
+	}
+	return starting.Wait()
 }
 
 // Stop stops the servers gracefully, in the reverse order of their starts. limit applies to each.
