@@ -86,8 +86,8 @@ func (p valkeyPlace) Write(ctx context.Context, b Batch) ([]Outcome, bool, error
 	}
 	writer := [...]string{Inserter: "insert", Updater: "update", bequest: "bequest"}[b.Writer]
 	args := make([]string, 0, 8+12*len(b.Writes))
-	args = append(args, b.Token, writer, strconv.FormatInt(b.After, 10), strconv.FormatInt(b.Counter, 10), r.codec.keyID())
-	args = append(args, strconv.FormatBool(r.memory.last.Load().isShort()), strconv.FormatBool(r.lacksRecords.Load()),
+	args = append(args, b.Token, writer, strconv.FormatInt(b.After, 10), strconv.FormatInt(b.Counter, 10), r.codec.keyID(),
+		strconv.FormatBool(r.memory.last.Load().isShort()), strconv.FormatBool(r.lacksRecords.Load()),
 		strconv.FormatInt(r.staleAfter(), 10))
 	for _, w := range b.Writes {
 		args = w.appendTo(args)
