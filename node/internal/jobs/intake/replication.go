@@ -35,9 +35,12 @@ func (in *Intake) submitReplicated(ctx context.Context, s Submission) (Receipt, 
 	if err != nil || !got.Duplicate {
 		return got, err
 	}
-	if err := in.Copies.Confirm(ctx, got.ID); err != nil {
+	err = in.Copies.Confirm(ctx, got.ID)
+	switch {
+	case err == nil:
+		got.Durability = store.Replicated
+	case !got.endedElsewhere: // such a job has run, and this region may never see a copy of it
 		return Receipt{}, err
 	}
-	got.Durability = store.Replicated
 	return got, nil
 }

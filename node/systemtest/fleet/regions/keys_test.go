@@ -68,6 +68,17 @@ func TestRepeatInAnotherRegionIsADuplicateAndNewJobsDoNotWait(t *testing.T) {
 	}, failsOver)
 }
 
+func TestRepeatThatDemandsACopyIsADuplicateOnceItsJobHasEndedInAnotherRegion(t *testing.T) {
+	run(t, 2, func(t *testing.T, w *world) {
+		replicated := func(s *client.Submission) { s.WithDurability = "replicated" }
+		id := w.submit(w.ams[0], "job", replicated)
+		w.finish(id)
+		if w.submit(w.iad[0], "job", replicated) != id {
+			t.Error("the repeat became a new job")
+		}
+	}, failsOver)
+}
+
 func TestDeletionOrFailureFreesAKeyInOtherRegions(t *testing.T) {
 	for _, homeIsLost := range []bool{false, true} {
 		t.Run(fmt.Sprint("home is lost ", homeIsLost), func(t *testing.T) {
