@@ -20,6 +20,9 @@ func forAnHour(s *client.Submission) { s.DelayMS = time.Hour.Milliseconds() }
 
 func shortRetention(c *node.Config) { c.CompletedTTLSeconds, c.FailedTTLSeconds = 20, 20 }
 
+// withoutCopies leaves no holder that responds for an absent member.
+func withoutCopies(c *node.Config) { c.Replication.Mode = "off" }
+
 // submitMany submits jobs of as many users, so that each member owns some. It returns their IDs by name.
 func (w *world) submitMany(n *nodetest.Node, prefix string) map[string]string {
 	w.t.Helper()
@@ -145,7 +148,7 @@ func TestKeyOfAnAbsentMemberIsNotFreeInOtherRegions(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		w.kill(w.ams[1])
 		w.wantDuplicates(w.ord[0], ids)
-	}, failsOver)
+	}, failsOver, withoutCopies)
 }
 
 func TestKeysOfOtherRegionsOutlastTheLossOfAnyMember(t *testing.T) {
@@ -228,10 +231,10 @@ func TestRegionWithoutFailoverKeepsItsOwnKeys(t *testing.T) {
 
 func TestRedirectIsNoRepeatOfTheJobThatItsOriginHasDiscarded(t *testing.T) {
 	run(t, 2, func(t *testing.T, w *world) {
-		w.kill(w.ams[1]) // ams cannot rule out a job with the key
+		w.kill(w.ams[1], w.ord[0]) // ams cannot rule out a job with the key, and has only iad to try
 		w.target.Answer(func(r nodetest.Request) nodetest.Reply {
 			if strings.HasPrefix(sender(r), "ams") { // slow enough for the record to leave, and not for its deletion
-				return nodetest.Status(http.StatusServiceUnavailable).Late(1100 * time.Millisecond)
+				return nodetest.Status(http.StatusServiceUnavailable).Late(1010 * time.Millisecond)
 			}
 			return nodetest.Text("done")
 		})
@@ -246,5 +249,5 @@ func TestRedirectIsNoRepeatOfTheJobThatItsOriginHasDiscarded(t *testing.T) {
 			t.Errorf("got %+v", got)
 		}
 		w.wantRuns(2)
-	}, failsOver)
+	}, failsOver, withoutCopies)
 }
