@@ -109,7 +109,7 @@ func valueOf(s job.Snapshot, now time.Time) (v value) {
 		v.Expires = seconds(now.Add(workTTL).UnixMilli())
 	}
 	if !s.State.Phase().Ended() {
-		if s.Job.Reroutable {
+		if s.Job.Direct { // any job of POST /proxy, because job.Job.Reroutable is not stored
 			v.Flags = reroutable
 		}
 		return v
