@@ -148,12 +148,13 @@ func (s *Service) FindKey(ctx context.Context, key job.KeyHash, selects func(nod
 	return s.search(ctx, query{Key: replication.KeyName(key)}, selects)
 }
 
-// CheckRestored returns a fault if this node has yet to restore a job.
+// CheckRestored returns a fault if this node has yet to restore a job. A store that continues may lack jobs too, after a
+// power cut or a restore from a backup.
 func (s *Service) CheckRestored(ctx context.Context, id job.ID) error {
-	if !(place{s}).Restoring() {
+	if !(place{s}).Restoring() && s.replicator.Status().JobsToAdopt == 0 {
 		return nil
 	}
-	isSelf := func(node string) bool { return node == s.cfg.Self.ID && s.isAway(node) }
+	isSelf := func(node string) bool { return node == s.cfg.Self.ID }
 	_, err := s.search(ctx, query{IDs: []job.ID{id}}, isSelf)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil

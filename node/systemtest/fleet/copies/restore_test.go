@@ -7,7 +7,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/aquifer-fleet/aquifer/node"
 	"github.com/aquifer-fleet/aquifer/node/client"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 	"github.com/aquifer-fleet/aquifer/node/systemtest/internal/fixture"
@@ -172,5 +174,32 @@ func TestFullHolderRejectsNoJobAndShowsWhatLacksACopy(t *testing.T) {
 		w.awaitCopied(w.ward)
 		time.Sleep(time.Minute)
 		w.wantRuns(13)
+	})
+}
+
+func TestNodeDeniesNoJobWhoseOutcomeAPowerCutHasLeftOnlyInItsCopy(t *testing.T) {
+	run(t, "static", 3, func(w *world) {
+		w.Target.Reply(nodetest.Text("ok").Late(4 * time.Second))
+		id := w.submit(w.job("slow"))
+		time.Sleep(3 * time.Second)
+		w.ward.Disk.Stick(true)
+		time.Sleep(2 * time.Second)
+		w.ward.Kill(nodetest.PowerCut)
+		w.ward.Disk.Stick(false)
+		w.ward.Configure(func(c *node.Config) { c.DBMaxBytes = 1 }) // so that it cannot adopt the copy yet
+		w.ward.Start()
+		for range 50 {
+			if _, err := w.third.Client().Cancel(w.ctx(), id); fault.Is(err, fault.NotFound) {
+				w.t.Fatal(err)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		w.ward.Kill(nodetest.ProcessDeath)
+		w.ward.Configure(func(c *node.Config) { c.DBMaxBytes = 0 })
+		w.start(w.ward)
+		time.Sleep(10 * time.Second)
+		if got := w.get(w.third, id); !got.Status.Ended() {
+			w.t.Errorf("got %+v", got)
+		}
 	})
 }
