@@ -20,7 +20,7 @@ func (c *checker) checkJob(events []event) {
 		return
 	}
 	sent, workload := tries[0].at, tries[0].key.workload()
-	mayBeLost := c.mayHaveStaleCopy(tries[0]) && c.faultsAt(tries[0].key.region(), sent, c.healed).include(diskLosses...)
+	mayBeLost := c.mayBeLost(tries[0])
 	mayBeCancelled := oneOf(workload, cancelledJobs, filteredJobs)
 	switch {
 	case !mayBeCancelled && len(runs) == 0:
@@ -42,6 +42,11 @@ func (c *checker) checkJob(events []event) {
 		}
 	}
 	c.checkFinality(filter(events, func(e event) bool { return e.id == acks[0].id }), tries[0])
+}
+
+// mayBeLost reports whether a job may have lost its disk while it had no copy.
+func (c *checker) mayBeLost(submission event) bool {
+	return c.mayHaveStaleCopy(submission) && c.faultsAt(submission.key.region(), submission.at, c.healed).include(diskLosses...)
 }
 
 // checkFinality checks that the events of one job ID undo neither its cancellation nor its final state.

@@ -50,7 +50,7 @@ func (c *checker) checkHealthyNodes() {
 		}
 		if f := recent[0]; !f.touches(e.node) && e.at > f.at+noticeLimit {
 			excused := c.isUnknownKey(e, f) || c.waitsForSickNode(e, f) || c.isBeingWritten(e, f) || c.asksForJobOf(e, f) ||
-				c.repeatsHeldJob(e, f) || c.awaitsHolder(e, f)
+				c.repeatsHeldJob(e, f) || c.awaitsHolder(e, f) || (e.status == http.StatusNotFound && c.mayBeLost(c.byKey[e.key][0]))
 			c.add(aboutService, "healthy-node-"+string(e.kind), excused, e)
 		}
 	}
@@ -72,13 +72,14 @@ func (c *checker) repeatsHeldJob(e event, f *fault) bool {
 	return isHeld && !e.slow() && strings.Contains(e.text, "another node is accepting a job")
 }
 
-// awaitsHolder reports whether e is the 503 for a cancellation that a silent holder cannot confirm. Its ward waits for it
-// before it chooses another.
+// awaitsHolder reports whether e is a cancellation that a silent holder has delayed, or has not confirmed. Its ward
+// waits for it before it chooses another.
 func (c *checker) awaitsHolder(e event, f *fault) bool {
 	const patience = 10 + noticeLimit
 	silent := slices.Contains(powerCuts, f.kind) || slices.Contains(partitions, f.kind)
 	waits := (silent && e.at < f.at+patience) || (f.kind == stall && e.at < f.end) // a stalled disk blocks only some writes
-	return c.copies == atHolder && waits && strings.Contains(e.text, "not yet in its copy")
+	unconfirmed := e.ok() || strings.Contains(e.text, "not yet in its copy")
+	return c.copies == atHolder && e.kind == cancelJob && waits && unconfirmed
 }
 
 // unknownKeyText is part of the error of a key lookup without a result.

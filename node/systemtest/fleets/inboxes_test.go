@@ -188,7 +188,7 @@ func (c *checker) checkInbox(events []event) {
 	}
 	if accepted := filter(ofKind(events, inboxJob), event.ok); accepted != nil && results == 0 {
 		isResult := func(e event) bool { return strings.HasPrefix(e.id, "job:") }
-		lostJob := emptied && during.include(diskLosses...) // its disk and its copy
+		lostJob := (emptied && during.include(diskLosses...)) || c.mayBeLost(accepted[0])
 		excused := lostJob || slices.ContainsFunc(ofKind(events, inLostStore), isResult)
 		c.add(aboutSessions, "result-lost", excused, accepted[0], history)
 	}
