@@ -62,7 +62,7 @@ type ForgottenNode struct {
 	Jobs int `json:"jobs"`
 	// Transcripts counts the WebSocket transcripts that were given up.
 	Transcripts int `json:"transcripts,omitempty"`
-	// Returned means that the node has returned with another disk, and that only the loss of the former one was accepted.
+	// Returned means that the node is back with another disk. Only the loss of the former one was accepted.
 	Returned bool `json:"returned,omitempty"`
 	// ReportedAt is the time of the node's last report in Unix ms, or 0 if there is none.
 	ReportedAt int64 `json:"reported_at"`
@@ -72,7 +72,8 @@ func (f *ForgottenNode) valid() bool { return f.Node != "" }
 
 // ForgetNode gives up what an absent node holds, so that lookups, filters and drains stop waiting for it. For a node
 // that has returned with another disk, it accepts the loss of the former one. If there is no such loss, the error is of
-// kind fault.Conflict while the node is running or its jobs have copies. It is of kind fault.NotFound for an unknown node.
+// kind fault.Conflict while the node is running or its jobs have copies. It is of kind fault.NotFound for an unknown
+// node.
 func (c *Client) ForgetNode(ctx context.Context, node string) (ForgottenNode, error) {
 	return fetch[ForgottenNode](ctx, c, request{method: http.MethodPost, path: "/cluster/forget/" + url.PathEscape(node)})
 }

@@ -43,13 +43,13 @@ func (p *plan) fewestNodes(region string) int {
 	faults := filter(p.faults, func(f *fault) bool { return !f.skipped && f.touches(region) })
 	fewest := p.sizes[region]
 	for _, f := range faults {
-		gone := filter(faults, func(earlier *fault) bool { return earlier.at < f.at && oneOf(earlier.kind, leave, destroy) })
+		gone := filter(faults, func(o *fault) bool { return o.at < f.at && oneOf(o.kind, leave, destroy) })
 		fewest = min(fewest, p.sizes[region]-len(gone))
 	}
 	return fewest
 }
 
-// checkLostMachines checks that a majority takes a node over by itself, and that the fleet reports no loss that it has not had.
+// checkLostMachines checks that a majority takes a node over by itself, and that the fleet reports no false loss.
 func (c *checker) checkLostMachines() {
 	for _, e := range ofKind(c.history, takeOverNode) {
 		c.add(aboutJobs, "no-automatic-takeover", !c.strict || c.fewestNodes(regionOf(e.node)) < 3, e)

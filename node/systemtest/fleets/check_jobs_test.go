@@ -46,7 +46,8 @@ func (c *checker) checkJob(events []event) {
 
 // mayBeLost reports whether a job may have lost its disk while it had no copy.
 func (c *checker) mayBeLost(submission event) bool {
-	return c.mayHaveStaleCopy(submission) && c.faultsAt(submission.key.region(), submission.at, c.healed).include(diskLosses...)
+	since := c.faultsAt(submission.key.region(), submission.at, c.healed)
+	return since.include(diskLosses...) && c.mayHaveStaleCopy(submission)
 }
 
 // checkFinality checks that the events of one job ID undo neither its cancellation nor its final state.

@@ -16,7 +16,8 @@ func (c *checker) checkRepeats(events []event) {
 	if slices.ContainsFunc(runs, func(e event) bool { return e.id != runs[0].id }) {
 		excused := c.mayMissKey(tries) || c.mayMissKeyOfOtherRegion(tries)
 		if c.strict { // only a direct attempt that was in flight repeats, because it begins before it has a copy
-			excused = oneOf(tries[0].kind, proxyGet, proxyPost) && c.mayResend(runs[0], runs[1]) || c.outranItsRecord(tries, runs[0])
+			inFlight := oneOf(tries[0].kind, proxyGet, proxyPost) && c.mayResend(runs[0], runs[1])
+			excused = inFlight || c.outranItsRecord(tries, runs[0])
 		}
 		c.add(aboutJobs, "key-twice", excused || c.passedStalledNode(tries[0], runs), story)
 	}
@@ -56,7 +57,7 @@ func (c *checker) mayMissKey(tries []event) bool {
 	return withoutValkey && (since.include(absences...) || merging || c.stoppedWithoutAPeer(first.key.region(), since))
 }
 
-// passedStalledNode reports whether the first try of a GET to /proxy still waited for a stalled disk when its retry ran.
+// passedStalledNode reports whether the first try of a GET to /proxy waited for a stalled disk when its retry ran.
 // A request that is safe to repeat does not wait for a peer that cannot read its store.
 func (c *checker) passedStalledNode(first event, runs []event) bool {
 	last := runs[len(runs)-1]

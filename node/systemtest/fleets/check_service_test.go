@@ -49,8 +49,9 @@ func (c *checker) checkHealthyNodes() {
 			continue
 		}
 		if f := recent[0]; !f.touches(e.node) && e.at > f.at+noticeLimit {
-			excused := c.isUnknownKey(e, f) || c.waitsForSickNode(e, f) || c.isBeingWritten(e, f) || c.asksForJobOf(e, f) ||
-				c.repeatsHeldJob(e, f) || c.awaitsHolder(e, f) || (e.status == http.StatusNotFound && c.mayBeLost(c.byKey[e.key][0]))
+			lost := e.status == http.StatusNotFound && c.mayBeLost(c.byKey[e.key][0])
+			excused := lost || c.isUnknownKey(e, f) || c.waitsForSickNode(e, f) || c.isBeingWritten(e, f) ||
+				c.asksForJobOf(e, f) || c.repeatsHeldJob(e, f) || c.awaitsHolder(e, f)
 			c.add(aboutService, "healthy-node-"+string(e.kind), excused, e)
 		}
 	}
@@ -77,7 +78,8 @@ func (c *checker) repeatsHeldJob(e event, f *fault) bool {
 func (c *checker) awaitsHolder(e event, f *fault) bool {
 	const patience = 10 + noticeLimit
 	silent := slices.Contains(powerCuts, f.kind) || slices.Contains(partitions, f.kind)
-	waits := (silent && e.at < f.at+patience) || (f.kind == stall && e.at < f.end) // a stalled disk blocks only some writes
+	stalled := f.kind == stall && e.at < f.end // any write may be the first that blocks
+	waits := stalled || (silent && e.at < f.at+patience)
 	unconfirmed := e.ok() || strings.Contains(e.text, "not yet in its copy")
 	return c.copies == atHolder && e.kind == cancelJob && waits && unconfirmed
 }

@@ -28,7 +28,8 @@ const (
 func drawsDeparture(seed uint64) bool { return seed%8 == 0 }
 
 func drawRegionalFleet(r *rand.Rand) string {
-	membership := pick(r, "static", "gossip", "gossip", "valkey") + pick(r, "", "", "+off", "+copies", "+failover", "+failover", "+failover")
+	membership := pick(r, "static", "gossip", "gossip", "valkey") +
+		pick(r, "", "", "+off", "+copies", "+failover", "+failover", "+failover")
 	return fmt.Sprint(membership, " ", pick(r, "2,2,2", "1,2,2", "1,2,1", "1,1,3"), " ", pick(r, "auto", "fixed", "spill"))
 }
 

@@ -156,16 +156,19 @@ func (w *world) takeDown(m *member, f *fault) bool {
 func (w *world) giveUp(gone *member) {
 	for limit := w.now() + 120; w.now() < limit; sleep(5) {
 		for _, m := range w.running(gone.region()) {
-			if w.record(w.roundTrip(m, request{kind: forgetNode, method: "POST", path: "/cluster/forget/" + gone.Name})).ok() {
-				return
+			for _, command := range []eventKind{forgetNode, takeOverNode} {
+				path := "/cluster/" + string(command) + "/" + gone.Name
+				e := w.record(w.roundTrip(m, request{kind: command, method: "POST", path: path}))
+				if e.ok() && command == forgetNode {
+					return
+				}
 			}
-			w.record(w.roundTrip(m, request{kind: takeOverNode, method: "POST", path: "/cluster/takeover/" + gone.Name}))
 		}
 	}
 }
 
-// passVolume starts a node on the volume of another, and waits until it has inherited the jobs. If it cannot tell that it
-// is no clone, the operator adopts them, as the manual says.
+// passVolume starts a node on the volume of another, and waits until it has inherited the jobs. If it cannot tell
+// that it is no clone, the operator adopts them, as the manual says.
 func (w *world) passVolume(old, successor *member) {
 	w.mu.Lock()
 	old.Disk, successor.Disk = successor.Disk, old.Disk

@@ -20,7 +20,9 @@ func (s *Service) serveForget(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	loss := s.Census.AcceptLoss(e.Region, e.ID)
-	forgotten := client.ForgottenNode{Node: e.ID, Jobs: loss.Jobs, Transcripts: loss.Transcripts, ReportedAt: loss.ReportedAt}
+	forgotten := client.ForgottenNode{
+		Node: e.ID, Jobs: loss.Jobs, Transcripts: loss.Transcripts, ReportedAt: loss.ReportedAt,
+	}
 	err := s.checkForgettable(r.Context(), e)
 	switch {
 	case err == nil:

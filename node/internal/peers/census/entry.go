@@ -120,7 +120,8 @@ func (e Entry) with(evidence Evidence, at time.Time) Entry {
 	if evidence&Released != 0 { // a final report in the node's name
 		e = Entry{
 			ID: e.ID, Region: e.Region, Address: e.Address, At: max(at.UnixMilli(), e.version()+1), Leaving: true, Stopped: true,
-			Evidence: e.Evidence, ClearedBefore: e.ClearedBefore, Protocol: e.Protocol, Store: e.Store, Former: e.Former,
+			Evidence: e.Evidence, ClearedBefore: e.ClearedBefore, Protocol: e.Protocol,
+			Store: e.Store, Former: e.Former,
 		}
 	}
 	e.Evidence, e.EvidenceAt = e.Evidence|evidence, max(at.UnixMilli(), e.version())

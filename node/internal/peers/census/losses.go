@@ -133,7 +133,7 @@ func (t *Table) AcceptLoss(region, id string) Loss {
 	return loss
 }
 
-// checkRestored marks this node's previous store if its copies are gone too. Only the first process on a store can tell.
+// checkRestored marks this node's previous store if its copies are gone too. Only a store's first process can tell.
 func (t *Table) checkRestored() {
 	e := t.member(t.ID)
 	if t.newStore && len(e.Former) > 0 && !e.Former[0].CopiesLost && t.FoundNoCopies != nil && t.FoundNoCopies() {

@@ -148,8 +148,8 @@ func (s *Service) FindKey(ctx context.Context, key job.KeyHash, selects func(nod
 	return s.search(ctx, query{Key: replication.KeyName(key)}, selects)
 }
 
-// CheckRestored returns a fault if this node has yet to restore a job. A store that continues may lack jobs too, after a
-// power cut or a restore from a backup.
+// CheckRestored returns a fault if this node has yet to restore a job. A store that continues may lack jobs too,
+// after a power cut or a restore from a backup.
 func (s *Service) CheckRestored(ctx context.Context, id job.ID) error {
 	if !(place{s}).Restoring() && s.replicator.Status().JobsToAdopt == 0 {
 		return nil

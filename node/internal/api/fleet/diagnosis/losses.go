@@ -14,8 +14,9 @@ func (d *diagnosis) checkLosses() {
 		entries = append(entries, n.Census...)
 	}
 	for _, e := range census.WithLosses(entries) {
-		d.Faultf("Node %s has returned with another disk, and has lost %s. Start it with its former disk or a backup of that, "+
-			"or run `aquifer cluster forget %s` to accept the loss.", e.ID, describeLoss(e.Loss()), display.ShellWord(e.ID))
+		d.Faultf("Node %s has returned with another disk, and has lost %s. Start it with its former disk or a "+
+			"backup of that, or run `aquifer cluster forget %s` to accept the loss.",
+			e.ID, describeLoss(e.Loss()), display.ShellWord(e.ID))
 	}
 }
 
