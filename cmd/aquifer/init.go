@@ -62,7 +62,7 @@ The nodes use plain HTTP, so keep their ports in a private network.
 `, printable(fleet.Nodes[0].URL()), printable(regions[0]))
 	switch {
 	case !fleet.Replicates():
-		b.WriteString("Without --valkey, a node's jobs wait for it while it is down, and are lost with its disk.\n")
+		b.WriteString("The nodes of a region keep copies of each other's jobs. Without --valkey, no copy outlives its region.\n")
 	case len(regions) == 2:
 		b.WriteString("With two regions, a lost region's jobs wait until you run: aquifer cluster takeover --region NAME\n")
 	}

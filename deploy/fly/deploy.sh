@@ -264,8 +264,7 @@ if [[ -z $config ]]; then
 	echo "Without --config, it has no routes of your own, and every target has the default limits."
 fi
 if ! has_secret AQUIFER_VALKEY_URL; then
-	echo "Without --valkey, the jobs of a lost region wait for it."
-	echo "Without --valkey, a WebSocket session cannot replay its messages while its Machine is dead."
+	echo "Without --valkey, the jobs and WebSocket sessions of a lost region wait for it."
 fi
 if has_secret "$tokens" && ! has_secret 'AQUIFER_ADMIN_TOKENS(_FILE)?'; then
 	echo "Without the secret AQUIFER_ADMIN_TOKENS, nobody can pause a backend or read the whole usage."

@@ -26,7 +26,11 @@ func (s *Service) serveForget(w http.ResponseWriter, r *http.Request) {
 	err := s.checkForgettable(r.Context(), e)
 	switch {
 	case err == nil:
-		s.Census.Record(census.Released|census.Dead, e.Region, e.ID)
+		evidence := census.Released | census.Dead
+		if !e.Has(census.Released) {
+			evidence |= census.Forgotten
+		}
+		s.Census.Record(evidence, e.Region, e.ID)
 		if e.Has(census.TakenOver) {
 			e.Jobs, e.Transcripts = e.Uncopied, e.UncopiedTranscripts
 		}

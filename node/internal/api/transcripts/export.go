@@ -24,6 +24,8 @@ type exportQuery struct {
 	selection
 	after protocol.Cursor // if not zero, it also selects the epoch
 	limit int             // 0 for none
+	// unlocated is the error of the search for the session's current transcript.
+	unlocated error
 }
 
 // exportQueryOf also reduces the request's query to what any node can serve without the request's token.
@@ -41,7 +43,8 @@ func (rd *Reader) exportQueryOf(r *http.Request) (q exportQuery, err error) {
 	}
 	if q.session != "" && q.scope == fanout.Fleet && !params.Has("after") && rd.hasOtherStores() {
 		// Of several transcripts, the one that a client would get. After an error, any is better than none.
-		if current, _ := rd.Server.Apply(r.Context(), websocket.Change{Session: q.session}); current.Epoch != 0 {
+		var current websocket.Applied
+		if current, q.unlocated = rd.Server.Apply(r.Context(), websocket.Change{Session: q.session}); current.Epoch != 0 {
 			params.Set("after", protocol.Cursor{Epoch: current.Epoch}.String())
 		}
 	}
@@ -93,6 +96,8 @@ func (rd *Reader) export(w http.ResponseWriter, r *http.Request) {
 	case q.scope == fanout.Fleet && rd.exportFromRegions(w, r):
 	case unsettled != nil:
 		writeTemporary(w, unsettled)
+	case !forwarded && q.unlocated != nil: // its node may have dropped out of the cluster
+		writeTemporary(w, q.unlocated)
 	case !forwarded && len(rd.membersWithDisks(q.scope)) > 0:
 		writeTemporary(w, fmt.Errorf("the transcript may be on nodes that have yet to move it to Valkey: %s",
 			strings.Join(rd.membersWithDisks(q.scope), ", ")))

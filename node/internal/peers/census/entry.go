@@ -28,6 +28,7 @@ const (
 	TakenOver Evidence = 1 << iota // other nodes have all of its copies
 	Released                       // another node has inherited its store, or an operator has given that up
 	Dead                           // it is not merely cut off, so it uses no share of a limit
+	Forgotten                      // it was an operator who released it, so no node has its store
 )
 
 // TranscriptStore is where a node has its transcripts. v0.13.0 reports none.

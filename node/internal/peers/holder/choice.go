@@ -47,10 +47,14 @@ type ownState struct {
 	// askedAll is set once all members that may run have responded to a survey, and foundCopies if a holder has a
 	// record from before this process.
 	askedAll, foundCopies atomic.Bool
+	// lostCopies is set if the holder has lost its copies before the node had restored them all.
+	lostCopies atomic.Bool
 	// alone is set while no other member could be the holder.
 	alone atomic.Bool
 	// answeredAt is when the holder was chosen or last responded, in Unix ns.
 	answeredAt atomic.Int64
+	// refusedAt is when the holder was last found full, in Unix ns. It changes at most once in patience.
+	refusedAt atomic.Int64
 	// emptied is the epoch for which the holder has responded with errNewEpoch.
 	emptied atomic.Int64
 	// lease describes the last renewal.
@@ -116,9 +120,10 @@ func (s *Service) reconsider(v *survey) bool {
 	if m, ok := v.responding[mine.Holder]; ok {
 		next.Address = m.Address
 	}
-	candidate, hasCandidate := v.nextHolder(s.cfg.Self.ID, mine.Holder)
+	candidate, hasCandidate := v.nextHolder(s.cfg.Self.ID, mine.Holder, 0)
 	s.own.alone.Store(!hasCandidate)
-	silent := time.Since(time.Unix(0, s.own.answeredAt.Load())) > patience
+	// Each move at least doubles the room, so a backlog that fits nowhere does not go round.
+	roomier, hasRoomier := v.nextHolder(s.cfg.Self.ID, mine.Holder, 2*v.holderRoom)
 	_, formerResponds := v.responding[latest.Holder.ID]
 	switch {
 	case latest.Epoch > mine.Epoch && formerResponds: // the disk is empty, or older than that choice
@@ -129,8 +134,14 @@ func (s *Service) reconsider(v *survey) bool {
 	case s.node.Draining() || !v.settled:
 	case mine.Holder != "" && s.own.emptied.Load() == mine.Epoch:
 		next = mine.successor(next.member(), latest.Epoch)
-	case hasCandidate && (mine.Holder == "" || (silent && v.safe)):
+		if mine.Restoring {
+			s.own.lostCopies.Store(true)
+		}
+	case hasCandidate && (mine.Holder == "" || (!s.holderAnswers() && v.safe)):
 		next = mine.successor(candidate, latest.Epoch)
+	case hasRoomier && s.wasRefused() && v.safe && v.errs[mine.Holder] == nil && !mine.Restoring:
+		next = mine.successor(roomier, latest.Epoch)
+		s.own.refusedAt.Store(0)
 	}
 	if next == mine {
 		return false
@@ -144,6 +155,23 @@ func (s *Service) reconsider(v *survey) bool {
 	return true
 }
 
+func (s *Service) holderAnswers() bool {
+	return time.Since(time.Unix(0, s.own.answeredAt.Load())) <= patience
+}
+
+// wasRefused reports whether the holder has lately lacked the room for an unfinished job.
+func (s *Service) wasRefused() bool {
+	return time.Since(time.Unix(0, s.own.refusedAt.Load())) < patience
+}
+
+// noteRefusal has the next survey look for a holder with more room.
+func (s *Service) noteRefusal() {
+	if !s.wasRefused() {
+		s.own.refusedAt.Store(time.Now().UnixNano())
+		chans.Notify(s.wake)
+	}
+}
+
 // successor returns the choice that follows c. latest is the highest epoch that any member has reported for the ward.
 func (c choice) successor(holder cluster.Member, latest int64) choice {
 	next := choice{Holder: holder.ID, Address: holder.Address, Since: c.Since}
@@ -154,10 +182,10 @@ func (c choice) successor(holder cluster.Member, latest int64) choice {
 	return next
 }
 
-// nextHolder returns the candidate with the fewest other wards, and among those the one that follows self by ID. The
-// order alone would give all wards to the first node of a cluster that grows one by one.
-func (v *survey) nextHolder(self, current string) (_ cluster.Member, ok bool) {
-	candidates := slices.DeleteFunc(slices.Clone(v.candidates), func(c candidate) bool { return c.ID == current })
+// nextHolder returns the candidate with some room that has the fewest other wards, and then the one that follows self by ID.
+// The order alone would give all wards to the first node of a cluster that grows one by one.
+func (v *survey) nextHolder(self, current string, room int64) (_ cluster.Member, ok bool) {
+	candidates := slices.DeleteFunc(slices.Clone(v.candidates), func(c candidate) bool { return c.ID == current || c.room < room })
 	if len(candidates) == 0 {
 		return cluster.Member{}, false
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/network/hostname"
 	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 )
 
 // retryAfter is that of the faults which end once a holder or its ward has made progress.
@@ -32,6 +33,26 @@ func (s *Service) Status() apiwire.Replication {
 		}
 	}
 	return status
+}
+
+// Orphans counts the copies of the wards that have crashed or are restoring.
+func (s *Service) Orphans() (n int) {
+	for _, w := range s.store.all() {
+		r, latest := w.record.Load(), s.table.placeOf(w.id)
+		switch {
+		case r.released() || latest.Epoch > r.Epoch || s.node.Census.Member(w.id).Has(census.Released):
+		case w.age() < s.replicator.StaleAfter() && w.heard.Load() && !latest.restoring:
+		default:
+			n += r.Work + r.Finished
+			for _, c := range s.companions {
+				n += c.Held(w.id)
+			}
+		}
+	}
+	if n > 0 {
+		s.cfg.Logger.Warn("this disk may have the only copies of another node's data, so keep it until that node is back or taken over", "copies", n)
+	}
+	return n
 }
 
 // waitsFor returns the members whose silence keeps the node fenced, or nil.
@@ -55,7 +76,7 @@ func (s *Service) Diagnose(f *fleetwire.Findings) {
 			commands = append(commands, "`aquifer cluster "+verb+" "+display.ShellWord(id)+"`")
 		}
 		f.Faultf("Node %s holds back its copied jobs, because it cannot reach %s, which may have taken them over. "+
-			"New jobs still run. If those machines are gone, and not only cut off, run %s at %s.",
+			"New jobs still run. Start those nodes, or repair the network. If they are gone for good, run %s at %s.",
 			self, strings.Join(silent, " and "), strings.Join(commands, " and "), self)
 	}
 	if status.State == "full" {

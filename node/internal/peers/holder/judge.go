@@ -50,7 +50,7 @@ func (s *Service) judge(ctx context.Context, running *sync.WaitGroup, w *ward, v
 			})
 		}
 	}
-	dead := s.observe(w, v)
+	dead, wait := s.observe(w, v), max(s.takeoverTime(), time.Duration(w.takeover.Load()))
 	switch {
 	case s.node.Draining() || !s.awaitsJudgement(w):
 	case r.Phase == beingTaken: // the ward may have dropped jobs that are only here
@@ -65,13 +65,15 @@ func (s *Service) judge(ctx context.Context, running *sync.WaitGroup, w *ward, v
 	case errors.Is(v.errs[w.id], errors.ErrUnsupported): // it runs its jobs without copies, as after a rollback
 		s.drop(ctx, w, r.Epoch, (*change).forget)
 	case v.errs[w.id] == nil && !hasLeft(e):
-	case e.Has(census.Released): // another node has its store, or an operator has given up its work
+	case e.Has(census.Forgotten): // while this node was away
+		start(sharedWork, 0)
+	case e.Has(census.Released): // another node has its store
 		start(onlyFinished, 0)
-	case w.age() < s.takeoverTime():
+	case w.age() < wait:
 	case r.released() && r.Work == 0 && e.Stopped && !e.MayHold(census.Jobs) && !s.companionsHold(w.id):
 		s.drop(ctx, w, r.Epoch, (*change).clear) // it has given everything to its peers
 	case dead && w.heard.Load() && !s.node.Cluster.Gossips(w.id):
-		start(sharedWork, s.takeoverTime())
+		start(sharedWork, wait)
 	}
 }
 

@@ -189,7 +189,8 @@ func (s *Service) Reruns(ctx context.Context, node string, ids []job.ID) (reruns
 	return reruns, err == nil && a.Current
 }
 
-// FoundNoCopies reports whether this process has asked all members for the copies of an earlier store, in vain.
+// FoundNoCopies reports whether this process has asked all members for the copies of an earlier store in vain, or those
+// were lost during its restore.
 func (s *Service) FoundNoCopies() bool {
-	return s.own.askedAll.Load() && !s.own.foundCopies.Load() && !place{s}.Restoring()
+	return s.own.lostCopies.Load() || (s.own.askedAll.Load() && !s.own.foundCopies.Load() && !place{s}.Restoring())
 }

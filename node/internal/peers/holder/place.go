@@ -51,7 +51,7 @@ func (p place) Renew(ctx context.Context, l replication.Lease) (replication.Rene
 	s := p.s
 	s.checkComplete()
 	c := s.choice()
-	q := renewal{Lease: l, Choice: c, Address: s.cfg.Self.Address}
+	q := renewal{Lease: l, Choice: c, Address: s.cfg.Self.Address, Takeover: s.takeoverTime()}
 	if last := s.own.lease.Load(); last.epoch == c.Epoch {
 		q.Generation, q.Lease.Loaded = last.generation, ""
 	}
@@ -64,6 +64,9 @@ func (p place) Renew(ctx context.Context, l replication.Lease) (replication.Rene
 		return replication.Renewal{}, err
 	}
 	r := got.Renewed.Renewal
+	if r.Full {
+		s.noteRefusal()
+	}
 	if r.Taken > 0 {
 		s.fence.safeUntil.Store(0)
 	}
@@ -91,6 +94,9 @@ func (p place) Write(ctx context.Context, b replication.Batch) ([]replication.Ou
 		return nil, false, replication.ErrNoLease
 	}
 	got, err := p.call(ctx, c, request{Write: &b})
+	if slices.Contains(got.Outcomes, replication.OutcomeFull) {
+		p.s.noteRefusal()
+	}
 	return got.Outcomes, err == nil, err
 }
 

@@ -46,7 +46,9 @@ type ward struct {
 	renewedAt atomic.Int64
 	// heard is set once it has renewed since the store was opened. Before that, its copies may be far behind.
 	heard atomic.Bool
-	watch atomic.Pointer[watch] // nil before the first survey
+	// takeover is the ward's own takeover time, from which it derives its fence.
+	takeover atomic.Int64
+	watch    atomic.Pointer[watch] // nil before the first survey
 }
 
 func newWard(id string, r *record) *ward {

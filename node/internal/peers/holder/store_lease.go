@@ -22,6 +22,8 @@ type renewal struct {
 	Address string            `cbor:"3,keyasint"`
 	// Generation is that of the last response that this process has had in this epoch, or 0.
 	Generation uint32 `cbor:"4,keyasint,omitzero"`
+	// Takeover is the ward's takeover time, which may be longer than its holder's.
+	Takeover time.Duration `cbor:"5,keyasint,omitzero"`
 }
 
 // renewed is the response to a renewal.
@@ -49,6 +51,7 @@ func (s *copyStore) renew(ctx context.Context, node string, q renewal, stale tim
 		}}
 		c.ward.renewedAt.Store(time.Now().UnixNano())
 		c.ward.heard.Store(true)
+		c.ward.takeover.Store(int64(q.Takeover))
 		if got.Renewal.Fresh {
 			got.Renewal.Checkpoints = string(checkpoints)
 			return nil

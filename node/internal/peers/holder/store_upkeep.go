@@ -22,6 +22,8 @@ const (
 	sweepPauseFactor = 200
 	minSweepPause    = time.Minute
 	maxSweepPause    = 10 * time.Minute
+	// keptWork is how many bytes of a ward's unfinished jobs are never evicted. That would shrink no file.
+	keptWork = memtableBytes
 	// recordTTL is how long the record and the taken list of a ward without copies are kept.
 	recordTTL = 7 * 24 * time.Hour
 )
@@ -140,9 +142,9 @@ func (s *copyStore) makeRoom(ctx context.Context, live time.Duration) {
 			}
 			others := s.used() - w.record.Load().Bytes
 			s.removeWhile(ctx, w, func(c *change, e *entry) (remove, more bool) {
-				more = s.room.Load()-others-c.Bytes < step.until
+				more = s.room.Load()-others-c.Bytes < step.until && (step.finished || c.Bytes > keptWork)
 				remove = more && e.finished() == step.finished && !c.inInbox(e)
-				c.Partial = c.Partial || remove
+				c.Partial = c.Partial || (remove && step.finished)
 				if remove && !step.finished {
 					c.Counters, c.InSync = [2]int64{}, false // the ward then finds the jobs that lack a copy
 				}

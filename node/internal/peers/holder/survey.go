@@ -25,6 +25,8 @@ const (
 	memberWait = 3 * time.Second
 	// reportWait is how long lookups wait for the reports of that survey.
 	reportWait = 250 * time.Millisecond
+	// restoreWait is the longest that a restore keeps a node from being ready. It may lack the room to finish.
+	restoreWait = 5 * time.Minute
 )
 
 // survey is the result of asking all known members.
@@ -36,6 +38,8 @@ type survey struct {
 	responding map[string]cluster.Member
 	errs       map[string]error
 	candidates []candidate
+	// holderRoom is the room of this node's holder, if that has responded.
+	holderRoom int64
 	// seen holds the nodes that a responding member has seen lately.
 	seen map[string]bool
 	// voters counts this node and the members that may run. silent lists those that may be cut off from this node,
@@ -52,6 +56,7 @@ type survey struct {
 type candidate struct {
 	cluster.Member
 	wards int // the other running ones
+	room  int64
 }
 
 func (v *survey) hasMajority() bool { return 2*(len(v.responding)+1) > v.voters }
@@ -184,7 +189,7 @@ func (s *Service) survey(ctx context.Context) *survey {
 	asking.Wait()
 	for i, m := range members {
 		if errs[i] == nil {
-			v.addReport(m, reports[i], s.cfg.Self.ID)
+			v.addReport(m, reports[i], own)
 		} else {
 			s.addFailure(v, m.ID, errs[i])
 		}
@@ -210,15 +215,18 @@ func (s *Service) exchange(ctx context.Context, m cluster.Member, own *report) (
 	return got.Report, nil
 }
 
-func (v *survey) addReport(m cluster.Member, r *report, self string) {
+func (v *survey) addReport(m cluster.Member, r, own *report) {
 	v.voters++
 	v.responding[m.ID] = m
+	if m.ID == own.Choice.Holder {
+		v.holderRoom = r.Room
+	}
 	for _, id := range r.Sees {
 		v.seen[id] = true
 	}
-	c := candidate{Member: m}
+	c := candidate{Member: m, room: r.Room}
 	for _, w := range r.Wards {
-		if w.Holder == m.ID && w.Node != self && w.Phase == notTaken && !w.Released {
+		if w.Holder == m.ID && w.Node != own.From && w.Phase == notTaken && !w.Released {
 			c.wards++
 		}
 	}
@@ -272,7 +280,7 @@ func (s *Service) receive(r *report) {
 func (s *Service) report() *report {
 	r := &report{
 		From: s.cfg.Self.ID, Address: s.cfg.Self.Address, Choice: s.choice(), Restoring: place{s}.Restoring(),
-		Closed: !s.store.isOpen(), At: time.Now().UnixNano(), Wards: s.ownWards(),
+		Closed: !s.store.isOpen(), At: time.Now().UnixNano(), Wards: s.ownWards(), Room: s.store.room.Load(),
 	}
 	for i := range r.Wards {
 		r.Wards[i].At = r.At
@@ -294,6 +302,15 @@ func (s *Service) ownWards() (all []wardReport) {
 	}
 	slices.SortFunc(all, func(a, b wardReport) int { return strings.Compare(a.Node, b.Node) })
 	return all
+}
+
+// Ready backs GET /ready. A node is not ready while it restores from its holder, or a rolling replacement of machines
+// would go on to the only one that has those jobs.
+func (s *Service) Ready() error {
+	if s.choice().Restoring && s.holderAnswers() && time.Since(s.fence.startedAt) < restoreWait {
+		return fault.New(fault.Unavailable, "the node is restoring its jobs from %s", s.choice().Holder)
+	}
+	return s.Surveyed()
 }
 
 // Surveyed implements Roster.

@@ -26,6 +26,8 @@ type report struct {
 	Sees []string `cbor:"8,keyasint,omitempty"`
 	// At is when it made the report, in Unix ns on its own clock.
 	At int64 `cbor:"9,keyasint"`
+	// Room is how many bytes of copies it may hold.
+	Room int64 `cbor:"10,keyasint,omitzero"`
 }
 
 // wardReport is a part of a record.

@@ -252,12 +252,16 @@ func (g group) TakeOver(ctx context.Context, node string, all bool) (int, error)
 			return q.From.Moved, replication.IsRunning(node)
 		case err != nil:
 			return q.From.Moved, fault.Wrap(fault.Unavailable, err,
-				"the takeover did not finish at node "+p.Holder.ID+", which has the copies")
+				"the takeover did not finish at node "+p.Holder.ID+", which has the copies and must be running")
 		}
 		q.From = got.Progress
 	}
 	if p.Holder.ID != s.cfg.Self.ID {
 		_, _ = s.exchange(ctx, p.Holder, s.report()) // the holder's own survey follows
+	}
+	if left := s.table.placeOf(node).Work; !all && left > 0 && q.From.Moved == 0 {
+		return 0, fault.New(fault.Conflict, "the remaining jobs of node %q (%d) are for an address on its own machine; "+
+			"start it again, or add --all to run them at node %s", node, left, p.Holder.ID)
 	}
 	return q.From.Moved, nil
 }

@@ -104,10 +104,10 @@ type Replicator struct {
 	checkpoints checkpoints
 	refusals    refusals
 	// unreadable maps a node's ID to the number of unreadable copies in its inbox.
-	unreadable sync.Map
-	adopted    atomic.Int64
-	dropped    atomic.Int64
-	failureLog ratelog.Limiter
+	unreadable          sync.Map
+	adopted             atomic.Int64
+	dropped             atomic.Int64
+	failureLog, fullLog ratelog.Limiter
 
 	superseded     context.Context
 	markSuperseded context.CancelFunc

@@ -76,6 +76,7 @@ func (r *Replicator) setState(s state, cause error) {
 	}
 	switch old := state(r.lease.state.Swap(int32(s))); {
 	case old == s:
+	case (s == full || old == full) && r.loggedFullLately(): // each job that does not fit changes the state twice
 	case s == noHolder:
 		r.cfg.Logger.Info("new jobs get no copy until a member can hold it")
 	case s == healthy:
@@ -85,6 +86,11 @@ func (r *Replicator) setState(s state, cause error) {
 	default:
 		r.cfg.Logger.Warn("new jobs are not replicated", "state", s.String(), "error", cause)
 	}
+}
+
+func (r *Replicator) loggedFullLately() bool {
+	_, allowed := r.fullLog.Allow(time.Minute)
+	return !allowed
 }
 
 // Status returns the replication entry of GET /health.

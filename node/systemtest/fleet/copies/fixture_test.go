@@ -181,3 +181,7 @@ func (w *world) wantHeld(n *nodetest.Node, want float64) {
 func ordered(s *client.Submission) { s.OrderKey = "order" }
 
 func noRetry(s *client.Submission) { s.MaxRetries = new(0) }
+
+func withBody(size int) func(*client.Submission) {
+	return func(s *client.Submission) { s.Body = []byte(strings.Repeat("x", size)) }
+}

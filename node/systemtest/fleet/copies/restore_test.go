@@ -1,6 +1,7 @@
 package copies_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -8,7 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/aquifer-fleet/aquifer/node"
-	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
@@ -69,6 +69,53 @@ func TestNodeThatLosesItsDiskWithItsHoldersReportsTheLoss(t *testing.T) {
 		if faults := w.faults(w.third); !strings.Contains(faults, "5 jobs") || !strings.Contains(faults, "forget "+w.ward.Name) {
 			w.t.Errorf("the faults are %q", faults)
 		}
+	})
+}
+
+func TestRollingReplacementThatWaitsForReadyLosesNothing(t *testing.T) {
+	run(t, "static", 3, func(w *world) {
+		ids := w.backlog(600, 0)
+		time.Sleep(6 * time.Minute)
+		w.Net.SetPath(w.ward.Machine, w.holder.Machine, nodetest.Path{Latency: 100 * time.Millisecond})
+		wipe(w.ward)
+		w.start(w.ward)
+		wipe(w.holder)
+		w.start(w.holder)
+		time.Sleep(15 * time.Second)
+		w.wantStatus(w.third, job.Completed, ids[0], ids[len(ids)-1])
+	})
+}
+
+func TestRestoreThatLosesItsCopiesReportsTheLoss(t *testing.T) {
+	run(t, "static", 3, func(w *world) {
+		w.backlog(5, time.Hour)
+		time.Sleep(15 * time.Second)
+		w.Net.SetPath(w.ward.Machine, w.holder.Machine, nodetest.Path{Latency: 100 * time.Millisecond})
+		wipe(w.ward)
+		w.ward.Start()
+		w.Until(time.Minute, "the restore has begun", func() bool { return w.status(w.ward).JobsToAdopt > 0 })
+		wipe(w.holder)
+		w.start(w.holder)
+		time.Sleep(30 * time.Second)
+		if faults := w.faults(w.third); !strings.Contains(faults, "forget "+w.ward.Name) {
+			w.t.Errorf("the faults are %q", faults)
+		}
+	})
+}
+
+func TestForgetLeavesTheCopiesOfAnAbsentHolder(t *testing.T) {
+	run(t, "static", 3, func(w *world) {
+		w.backlog(5, 30*time.Second)
+		time.Sleep(2 * time.Second)
+		w.holder.Kill(nodetest.ProcessDeath)
+		wipe(w.ward)
+		time.Sleep(35 * time.Second)
+		if _, err := w.third.Client().ForgetNode(w.ctx(), w.ward.Name); err != nil {
+			w.t.Fatal(err)
+		}
+		w.start(w.holder)
+		time.Sleep(30 * time.Second)
+		w.wantRuns(5)
 	})
 }
 
@@ -153,9 +200,42 @@ func TestAbsentHolderDelaysNoJobNoOrderAndNoCancellation(t *testing.T) {
 	}
 }
 
+func TestHolderWhoseDiskFillsKeepsASmallBacklog(t *testing.T) {
+	run(t, "static", 2, func(w *world) {
+		for i := range 5 {
+			w.submit(w.job(fmt.Sprint(i), fixture.DelayedBy(time.Minute), withBody(100_000)))
+		}
+		w.holder.Disk.Resize(w.holder.Disk.Used() + 256<<10)
+		time.Sleep(5 * time.Second)
+		w.wantHeld(w.holder, 5)
+		w.holder.Disk.Resize(nodetest.DiskSize)
+		time.Sleep(time.Minute)
+		w.wantRuns(5)
+	})
+}
+
+func TestNodeLeavesAFullHolderForOneWithRoom(t *testing.T) {
+	run(t, "static", 3, func(w *world) {
+		w.holder.Disk.Resize(w.holder.Disk.Used() + 12<<20)
+		time.Sleep(2 * time.Second)
+		for i := range 20 {
+			s := w.job(fmt.Sprint(i), fixture.DelayedBy(2*time.Minute), withBody(500_000))
+			if _, err := w.ward.Client().Submit(w.ctx(), s); err != nil {
+				w.t.Fatal(err)
+			}
+		}
+		w.awaitCopied(w.ward)
+		time.Sleep(time.Minute)
+		w.wantHeld(w.third, 20)
+		w.wantHeld(w.holder, 0)
+		time.Sleep(2 * time.Minute)
+		w.wantRuns(20)
+	})
+}
+
 func TestFullHolderRejectsNoJobAndShowsWhatLacksACopy(t *testing.T) {
 	run(t, "static", 2, func(w *world) {
-		large := func(s *client.Submission) { s.Body = []byte(strings.Repeat("x", 500_000)) }
+		large := withBody(500_000)
 		w.finish(w.job("done", large))
 		w.holder.Disk.Resize(w.holder.Disk.Used() + 12<<20)
 		time.Sleep(2 * time.Second)

@@ -153,7 +153,7 @@ func TestLastOfThreeWaitsForAnOperatorWithoutItsDefaultDeadlines(t *testing.T) {
 		faults := w.faults(w.ward)
 		for _, n := range []*nodetest.Node{w.holder, w.third} {
 			var err error
-			if strings.Contains(faults, "only cut off, run `aquifer cluster takeover "+n.Name) ||
+			if strings.Contains(faults, "for good, run `aquifer cluster takeover "+n.Name) ||
 				strings.Contains(faults, "and `aquifer cluster takeover "+n.Name) {
 				_, err = w.ward.Client().TakeOver(w.ctx(), n.Name)
 			} else {
@@ -193,6 +193,32 @@ func TestCleanStopNeedsNoTakeover(t *testing.T) {
 	})
 }
 
+func TestHolderWaitsForTheLongerTakeoverTimeOfItsWard(t *testing.T) {
+	run(t, "static", 3, func(w *world) {
+		w.backlog(3, 30*time.Second)
+		w.Net.Cut(w.ward.Machine, w.holder.Machine)
+		w.Net.Cut(w.ward.Machine, w.third.Machine)
+		time.Sleep(2 * takeoverTime)
+		w.wantRuns(3)
+	}, func(c *node.Config) {
+		if c.Cluster.SelfID == "node-0" {
+			c.Replication.TakeoverSeconds = 600
+		}
+	})
+}
+
+func TestStoppingHolderCountsTheCopiesOfADeadNodeAsLeft(t *testing.T) {
+	run(t, "static", 3, func(w *world) {
+		w.backlog(3, time.Hour)
+		w.ward.Kill(nodetest.ProcessDeath)
+		time.Sleep(10 * time.Second)
+		w.holder.Stop()
+		if log := strings.Join(w.holder.Log(), "\n"); !strings.Contains(log, "left_on_disk=3") {
+			w.t.Error("the log does not count the copies")
+		}
+	})
+}
+
 func TestJobForLoopbackWaitsForItsMachine(t *testing.T) {
 	run(t, "static", 3, func(w *world) {
 		w.backlog(1, 30*time.Second)
@@ -205,6 +231,9 @@ func TestJobForLoopbackWaitsForItsMachine(t *testing.T) {
 		w.wantStatus(w.third, job.Queued, local)
 		if faults := w.faults(w.third); !strings.Contains(faults, "takeover --all "+w.ward.Name) {
 			w.t.Errorf("the faults are %q", faults)
+		}
+		if _, err := w.third.Client().TakeOver(w.ctx(), w.ward.Name); err == nil || !strings.Contains(err.Error(), "--all") {
+			w.t.Errorf("a takeover that moves nothing got %v", err)
 		}
 		if got, err := w.third.Client().TakeOverAll(w.ctx(), w.ward.Name); err != nil || got.Jobs != 1 {
 			w.t.Errorf("got %+v, %v", got, err)

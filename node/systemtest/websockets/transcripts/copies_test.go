@@ -154,6 +154,22 @@ func TestSessionWaitsForItsCopyUntilAnOperatorTakesOver(t *testing.T) {
 	})
 }
 
+func TestExportDoesNotCallTheChatOfAFormerMemberExpired(t *testing.T) {
+	run(t, func(_ *testing.T, w *world) {
+		nodes := w.cluster("gossip", "", "a", "b", "c")
+		a, b, c := nodes[0], nodes[1], nodes[2]
+		session := w.chatOf("s", "b", "c", "a").id
+		w.append(a, session, "1", http.StatusCreated)
+		time.Sleep(5 * time.Second)
+		b.Kill(nodetest.ProcessDeath)
+		c.Kill(nodetest.ProcessDeath) // a holder that has restarted takes nothing over
+		c.Start()
+		time.Sleep(4 * time.Minute)
+		w.call(a, "GET /websocket/transcript?session_id="+session, "", http.StatusServiceUnavailable, "")
+		w.call(a, "GET /websocket/transcript?session_id=unknown", "", http.StatusNotFound, "")
+	})
+}
+
 func TestNodeThatWasCutOffMergesItsBranchAndMarksTheRest(t *testing.T) {
 	run(t, func(t *testing.T, w *world) {
 		nodes := w.cluster("static", "", "a", "b", "c")

@@ -40,6 +40,9 @@ func (d *diagnosis) checkAbsent(a Absent) {
 	if a.Listed {
 		unlist = " If it is gone for good, remove it from any AQUIFER_CLUSTER_MEMBERS that lists it."
 	}
+	if a.CopiesTranscripts && a.Transcripts > a.UncopiedTranscripts && a.Copies == 0 && !a.TakenOver && !a.Has(census.TakenOver) {
+		jobs += " Its WebSocket sessions wait for it, or for `aquifer cluster takeover " + display.ShellWord(a.ID) + "`."
+	}
 	jobs += forget + unlist
 	noticef := d.noticesWith(fields)
 	switch {
@@ -114,6 +117,23 @@ func describeJobs(nodes []Absent, argument string) string {
 		return "Other nodes have taken over its jobs. Start it again, or replace it."
 	}
 	return "Its last report showed no jobs, but it may have accepted some since. " + restart + " if you can."
+}
+
+// describeRegionJobs is describeJobs for a region in which no node responds.
+func describeRegionJobs(region string, nodes []Absent) string {
+	if len(nodes) == 0 || slices.ContainsFunc(nodes, func(a Absent) bool { return !a.AtHolder && !a.Has(census.Released) }) {
+		return describeJobs(nodes, "--region "+region)
+	}
+	var held int
+	var names []string
+	for _, a := range nodes {
+		if !a.Has(census.Released) {
+			held += a.onDisk()
+			names = append(names, a.ID)
+		}
+	}
+	return fmt.Sprintf("It held %s, with no copy outside the region. Start it again with its data. "+
+		"If its disks are gone, run `aquifer cluster forget` for %s.", jobs(held), list(names))
 }
 
 func jobs(n int) string {

@@ -94,6 +94,7 @@ func TestAbsentNode(t *testing.T) {
 		{time.Hour, Absent{Entry: copied, TakenOver: true}, "notice: Node ams-2 has dropped out.*"},
 		{time.Hour, Absent{Listed: true}, "Node .*no jobs.*AQUIFER_CLUSTER_MEMBERS.*"},
 		{0, Absent{Listed: true, Rejection: "wrong"}, "Node ams-2 rejects.*"},
+		{time.Minute, Absent{Transcripts: 1, CopiesTranscripts: true}, "Node .*sessions wait .*`aquifer cluster takeover ams-2`.*"},
 		{0, Absent{Entry: left}, ""},
 		{0, Absent{Entry: left, Listed: true}, "notice: Node ams-2 was stopped.*"},
 		{0, Absent{Entry: leftJobs}, "Node ams-2 was stopped before .*7 jobs.*"},
@@ -109,6 +110,13 @@ func TestRegionWithJobsIsAFaultWhateverDiscoveryShows(t *testing.T) {
 			want(t, "Region ams is lost.*14 jobs.*`aquifer cluster takeover --region ams`.*")
 		newWorld().lose("ams", time.Minute, Absent{Entry: leftJobs}).see("", "ams", state).want(t, "Region ams was stopped before .*14 jobs.*")
 	}
+}
+
+func TestLostRegionWithoutValkeyCannotBeTakenOver(t *testing.T) {
+	newWorld().lose("ams", time.Minute, Absent{Jobs: 7, AtHolder: true}).see("", "ams", redirect.Down).
+		want(t, "Region ams is lost[^`]*14 jobs[^`]*`aquifer cluster forget` for ams-1 and ams-2.[^`]*")
+	newWorld().lose("ams", time.Minute, Absent{Leaving: true, Stopped: true, Evidence: census.Released | census.Forgotten}).
+		see("", "ams", redirect.Down).want(t, "notice: Region ams was forgotten.*")
 }
 
 func TestIntendedStatesAreNoFault(t *testing.T) {

@@ -122,7 +122,7 @@ func (d *diagnosis) checkSilentRegion(region string, failures []Failure) string 
 	absent, last, seen := d.absentOf(region), d.lastOf(region), d.Self.Sees[region]
 	rejected := filter(failures, func(f Failure) bool { return f.Rejected })
 	reachedByOthers := seen != redirect.Live && len(d.seeing(region, redirect.Live)) > 0
-	jobs := describeJobs(absent, "--region "+region)
+	jobs := describeRegionJobs(region, absent)
 	noticef := d.noticesWith(fleetwire.Notice{Kind: "region", Subject: region})
 	switch {
 	case d.runs(region): // checkListing has reported it
@@ -130,6 +130,9 @@ func (d *diagnosis) checkSilentRegion(region string, failures []Failure) string 
 		d.Faultf("Region %s rejects the requests of %s (%s). %s", region, d.Self.ID, rejected[0].Error, signatureAdvice)
 	case last.Leaving && slices.ContainsFunc(absent, Absent.holdsJobs):
 		d.Faultf("Region %s was stopped before its work was done. %s To retire it, run `aquifer regions drain %[1]s --wait` while it runs.", region, jobs)
+		return asleep
+	case last.Has(census.Forgotten):
+		noticef("Region %s was forgotten. If it is gone for good, remove it from %s.", region, d.Self.Setting)
 		return asleep
 	case last.Leaving:
 		noticef("Region %s was stopped, and left no jobs.", region)
