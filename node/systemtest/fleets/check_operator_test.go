@@ -43,7 +43,8 @@ func (c *checker) checkFilter(command event) {
 	for _, r := range c.runsOf(command.key.region(), filteredJobs) {
 		ack, ok := c.acceptance(r)
 		if ok && ack.end < command.at && r.at > command.end+inTransit && c.acceptedIn(r.id, regionOf(command.node)) {
-			c.add(aboutCommands, "ran-after-filter", c.wasHeldInNetwork(r) || c.missedByTakeover(ack, command, r), command, ack, r)
+			excused := c.wasHeldInNetwork(r) || c.missedByTakeover(ack, command, r) || c.startedBlind(command.node, command.at)
+			c.add(aboutCommands, "ran-after-filter", excused, command, ack, r)
 		}
 	}
 }
@@ -65,9 +66,22 @@ func (c *checker) checkPause(command, end event, earlier []event) {
 	for _, r := range c.runsOf(command.key.region(), pausedJobs) {
 		covered := command.id == inFleet || regionOf(r.node) == region || c.acceptedIn(r.id, region)
 		if covered && r.at > command.end+inTransit && r.at < end.at {
-			c.add(aboutCommands, "ran-while-paused", lateResume || c.wasHeldInNetwork(r), command, r)
+			excused := lateResume || c.wasHeldInNetwork(r) || c.startedBlind(r.node, r.at)
+			c.add(aboutCommands, "ran-while-paused", excused, command, r)
 		}
 	}
+}
+
+// startedBlind reports whether a node has started on an empty disk, and all its peers have been absent from then until
+// a time. Nothing can have told it of them, or of a pause.
+func (c *checker) startedBlind(node string, until float64) bool {
+	return slices.ContainsFunc(c.faultsAt(node, 0, until), func(f *fault) bool {
+		absent := filter(c.faultsAt(regionOf(node), f.end, f.end), func(o *fault) bool {
+			return o.place != node && slices.Contains(absences, o.kind) && o.end >= until
+		})
+		alone := len(absent) >= max(c.sizes[regionOf(node)]-1, 1)
+		return oneOf(f.kind, wipe, replace) && f.end <= until && alone
+	})
 }
 
 // wasHeldInNetwork reports whether a request has arrived just as its node's network returned, so that it may have been sent long before.
