@@ -48,6 +48,9 @@ func (c *checker) checkHealthyNodes() {
 		if len(recent) != 1 || !slices.Contains(c.nodeFaults(), recent[0].kind) {
 			continue
 		}
+		if e.status == 0 && c.faultsAt(e.node, 0, e.at).include(leave, destroy) && !c.keepsAPeer(regionOf(e.node)) {
+			continue // no node of the region runs, so the load balancer has tried one that has left
+		}
 		if f := recent[0]; !f.touches(e.node) && e.at > f.at+noticeLimit {
 			lost := e.status == http.StatusNotFound && c.mayBeLost(c.byKey[e.key][0])
 			excused := lost || c.isUnknownKey(e, f) || c.waitsForSickNode(e, f) || c.isBeingWritten(e, f) ||

@@ -174,6 +174,7 @@ func TestCheckerExcusesLessWithAHolderAndOneFaultAtATime(t *testing.T) {
 		{"gossip 3", "destroy ord-1 11 90", "append-lost", appended},
 		{"gossip 3", "destroy ord-1 11 90; kill ord-2 10 1", "", appended},
 		{"gossip 3", "destroy ord-2 11 90", "no-automatic-takeover", []event{at(99, takeOverNode, "", "")}},
+		{"gossip 2", "leave ord-1 1 1; kill ord-2 60 20", "", []event{{kind: lookup, node: "ord-1", at: 70, end: 70}}},
 		{"gossip 2", "destroy ord-2 11 90", "", []event{at(99, takeOverNode, "", "")}},
 		{"gossip 3", "wipe ord-2 11 1", "loss-reported", []event{{kind: fleetFault, text: "ord-2 has returned with another disk"}}},
 	} {
