@@ -194,7 +194,7 @@ func (c *Config) checkReplication(r *settings.Report) {
 			"hold API keys; give all nodes the same value from openssl rand -base64 32"))
 	}
 	if c.Valkey.URL == "" {
-		r.Reject("AQUIFER_REPLICATION", "off"+withoutValkey, c.Replication.Mode)
+		r.Reject("AQUIFER_REPLICATION", "auto or off"+withoutValkey, c.Replication.Mode)
 	} else if !c.shares() { // checkSharedStore reports it otherwise
 		r.AddError("AQUIFER_VALKEY_URL", link.Check(c.Valkey.URL))
 	}

@@ -13,7 +13,7 @@ import (
 func TestBadValues(t *testing.T) {
 	const number, hosts = "must be a whole number", "must be a list of host names without port or path"
 	for _, tt := range []struct{ variable, says string }{
-		{"AQUIFER_REPLICATION=valkey", `must be off as long as AQUIFER_VALKEY_URL is not set, got "valkey"`},
+		{"AQUIFER_REPLICATION=valkey", `must be auto or off as long as AQUIFER_VALKEY_URL is not set, got "valkey"`},
 		{"AQUIFER_BATCH_SCHEDULING=maybe", `must be true or false (or on, off, yes, no, 1, 0), got "maybe"`},
 		{"AQUIFER_ALLOWED_ORIGINS=app.example", `must be * or a list of scheme://host[:port] without a path, got "app.example"`},
 		{"AQUIFER_ALLOWED_HOSTS=a.example:80", `must be * or a list of host names without port or path, got "a.example:80"`},

@@ -153,7 +153,7 @@ func (s nodeStatus) format(base string) string {
 	}
 	if r := s.Health.Replication; r != nil {
 		state := printable(r.State)
-		if r.Holder != "" {
+		if r.Holder != "" && r.State != "no_holder" {
 			state += " at " + printable(r.Holder)
 		}
 		row("copies", "%s, %s without a copy, %d to adopt, %d unreadable",
