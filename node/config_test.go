@@ -105,7 +105,7 @@ func TestDefaults(t *testing.T) {
 		Tracing: TracingConfig{
 			Protocol: "http/protobuf", TimeoutMS: 10000, Sampler: "parentbased_always_on", SamplerArg: "1", DelayMS: 1000, QueueSize: 8192, Exporter: "otlp",
 		},
-		Replication: ReplicationConfig{Mode: "off", Group: "default", TakeoverSeconds: 60},
+		Replication: ReplicationConfig{Mode: "auto", Group: "default", TakeoverSeconds: 60},
 
 		ShutdownTimeoutSeconds: 30, ShutdownQuiesceMS: 500, Log: "auto", LogLevel: "info", Adapters: AdaptersConfig{Name: "http"},
 		Targets:  Targets{Default: pace, Hosts: map[string]Target{}},

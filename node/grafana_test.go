@@ -63,8 +63,12 @@ func servedLabels(t *testing.T) map[string][]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	served := map[string][]string{certificateExpiry: {"job", "instance"}}     // only a node with TLS serves it
-	served["aquifer_cluster_differing_members"] = []string{"job", "instance"} // only a member does
+	served := map[string][]string{certificateExpiry: {"job", "instance"}} // only a node with TLS serves it
+	for _, ofMember := range []string{
+		"aquifer_cluster_differing_members", "aquifer_cluster_sharers", "aquifer_replication_held_copies", "aquifer_replication_fenced",
+	} {
+		served[ofMember] = []string{"job", "instance"}
+	}
 	// These need regions or Valkey.
 	served["aquifer_regions_lost"] = []string{"job", "instance"}
 	served["aquifer_cluster_valkey_failures_total"] = []string{"job", "instance", "call"}

@@ -28,6 +28,7 @@ func nodeWithAllRoutes(t *testing.T, env ...string) *Node {
 		"AQUIFER_USER_TOKENS=ada=" + adaToken,
 		"AQUIFER_CLUSTER_ENABLED=true", "AQUIFER_CLUSTER_SELF_ID=a", "AQUIFER_CLUSTER_SELF_ADDR=http://a.test",
 		"AQUIFER_CLUSTER_MEMBERS=a=http://a.test", "AQUIFER_PEER_SECRET=a secret of the peers",
+		"AQUIFER_REPLICATION=off", // a member lists no jobs until it has looked for its copies
 		"CONFIG_PATH=" + writeFile(t, `routes: {api: {url: "http://api.test"}}`),
 	}, env...)...), Deps{NoListener: true, FS: vfs.NewMem(), Adapters: []adapter.Adapter{a2a.New(a2a.Config{}), mcp.HTTP()}})
 	if err != nil {

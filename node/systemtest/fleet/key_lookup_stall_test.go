@@ -104,8 +104,8 @@ func TestHandedOffKeyIsUnknownWhileItsNewHolderStalls(t *testing.T) {
 			holder, third = third, holder
 		}
 		r.Cut(holder, true)
-		<-time.After(2 * time.Second) // the probe takes the open connection, so the forward fails over
-		if got, err := third.Client().Submit(t.Context(), sub); err == nil {
+		<-time.After(2 * time.Second)                                                          // the probe takes the open connection, so the forward fails over
+		if got, err := third.Client().Submit(t.Context(), sub); err == nil && !got.Duplicate { // a copy may answer
 			t.Errorf("got %+v", got)
 		}
 		r.Cut(holder, false)

@@ -3,6 +3,7 @@ package transcripts
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -17,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/websocket"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
+	"github.com/aquifer-fleet/aquifer/websocket/transcript/transcriptmove"
 )
 
 // exportQuery is a valid request for a transcript.
@@ -96,7 +98,7 @@ func (rd *Reader) export(w http.ResponseWriter, r *http.Request) {
 	case q.scope == fanout.Fleet && rd.exportFromRegions(w, r):
 	case unsettled != nil:
 		writeTemporary(w, unsettled)
-	case !forwarded && q.unlocated != nil: // its node may have dropped out of the cluster
+	case !forwarded && q.unlocated != nil && !errors.Is(q.unlocated, transcriptmove.ErrMoving): // a former member may have it
 		writeTemporary(w, q.unlocated)
 	case !forwarded && len(rd.membersWithDisks(q.scope)) > 0:
 		writeTemporary(w, fmt.Errorf("the transcript may be on nodes that have yet to move it to Valkey: %s",

@@ -244,7 +244,7 @@ func (s *Service) serveHere(ctx context.Context, q round) (got round) {
 		restoring := s.Restoring()
 		got.Removed, err = s.eraseHere(context.WithoutCancel(ctx), user, s.coveredBy(q))
 		if restoring {
-			err = errors.New("it has yet to restore its jobs from Valkey")
+			err = errors.New("it has yet to restore its jobs from their copies")
 		}
 	case user.Host == "":
 		ctx, cancel := context.WithTimeout(ctx, surveyTimeout)

@@ -115,7 +115,7 @@ func (s *Service) selectLocal(ctx context.Context, f Filter) (found Selection, _
 func (s *Service) unrestored() []SkippedNode {
 	if s.cfg.Unrestored != nil {
 		if id := s.cfg.Unrestored(); id != "" {
-			return []SkippedNode{{NodeID: id, Error: "it has yet to restore its jobs from Valkey"}}
+			return []SkippedNode{{NodeID: id, Error: "it has yet to restore its jobs from their copies"}}
 		}
 	}
 	return nil

@@ -307,18 +307,31 @@ func (s *Service) ownWards() (all []wardReport) {
 // Ready backs GET /ready. A node is not ready while it restores from its holder, or a rolling replacement of machines
 // would go on to the only one that has those jobs.
 func (s *Service) Ready() error {
-	if s.choice().Restoring && s.holderAnswers() && time.Since(s.fence.startedAt) < restoreWait {
-		return fault.New(fault.Unavailable, "the node is restoring its jobs from %s", s.choice().Holder)
+	if err := s.Surveyed(); err != nil {
+		return err
 	}
-	return s.Surveyed()
+	c := s.choice()
+	switch {
+	case !(place{s}).Restoring() || s.node.Cluster.Settled() != nil || time.Since(s.fence.startedAt) > restoreWait:
+	case c.Holder == "":
+		chans.Notify(s.wake)
+		return errUnsurveyed()
+	case s.holderAnswers():
+		return fault.New(fault.Unavailable, "the node is restoring its jobs from %s", c.Holder)
+	}
+	return nil
 }
 
 // Surveyed implements Roster.
 func (s *Service) Surveyed() error {
 	if !chans.Poll(s.surveyed) {
-		return fault.New(fault.Unavailable, "the node does not know which members hold copies yet")
+		return errUnsurveyed()
 	}
 	return nil
+}
+
+func errUnsurveyed() error {
+	return fault.New(fault.Unavailable, "the node does not know which members hold copies yet")
 }
 
 // HolderOf implements Roster.

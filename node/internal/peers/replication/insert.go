@@ -109,14 +109,8 @@ func (r *Replicator) insert(
 			r.awaitDeletion(ctx, c)
 		}
 	}()
-	if c.decides {
-		if holder, err := r.awaitClaim(ctx, c, j); holder != nil || err != nil {
-			return store.Inserted{Holder: holder}, err
-		}
-		if demanded && !c.replicated {
-			r.withdraw(c, h) // the copy may have arrived after all
-			return store.Inserted{}, r.notReplicated(c.refused)
-		}
+	if holder, err := r.awaitDecision(ctx, c, h, demanded); holder != nil || err != nil {
+		return store.Inserted{Holder: holder}, err
 	}
 	got, err = local(d)
 	if !j.RedriveOf.IsZero() {
@@ -140,6 +134,19 @@ func (r *Replicator) insert(
 		err = r.Ready() // a superseded process never runs the job
 	}
 	return got, err
+}
+
+// awaitDecision waits for the reply to a copy that decides whether its job may be stored. It returns the job of which
+// that is a duplicate, or nil.
+func (r *Replicator) awaitDecision(ctx context.Context, c *newCopy, h store.Handed, demanded bool) (holder *store.Holder, err error) {
+	if c.decides {
+		holder, err = r.awaitClaim(ctx, c, h.Job)
+	}
+	if c.decides && holder == nil && err == nil && demanded && !c.replicated {
+		r.withdraw(c, h) // the copy may have arrived after all
+		err = r.notReplicated(c.refused)
+	}
+	return holder, err
 }
 
 // isLate waits for the reply from a holder, and reports whether the job must be accepted without it. A member that
