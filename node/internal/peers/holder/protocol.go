@@ -115,8 +115,11 @@ func (s *Service) call(ctx context.Context, m cluster.Member, q request) (got re
 	}
 	body, _ := cbor.Marshal(&q) // every field can be encoded
 	timeout := callTimeout + time.Second*time.Duration(len(body)/slowBytes)
-	if q.Page != nil || q.TakeOver != nil {
+	switch {
+	case q.Page != nil || q.TakeOver != nil:
 		timeout = longCallTimeout
+	case q.Find != nil:
+		timeout = findTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -131,6 +134,9 @@ func (s *Service) call(ctx context.Context, m cluster.Member, q request) (got re
 	}
 	return got, nil
 }
+
+// findTimeout is that of a member's key lookup. With less, a slow holder that responds to those would fail each query.
+const findTimeout = 5 * time.Second
 
 // longCallTimeout bounds a request for a page, which may have a large copy, and one step of a takeover.
 const longCallTimeout = 30 * time.Second

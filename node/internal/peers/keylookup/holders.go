@@ -32,14 +32,15 @@ type copySearch struct {
 	err   error
 }
 
-// askForAbsent reads the copies of this node if it is restoring, and of the members that do not respond. silent is the
-// ID of one more such member, or "".
-func (c *copySearch) askForAbsent(ctx context.Context, silent string) {
+// askForAbsent reads the copies of this node if it is restoring, and of the members that do not respond. One that is
+// only slow answers for itself. also is the ID of one more member, or "".
+func (c *copySearch) askForAbsent(ctx context.Context, also string) {
 	c.ask(ctx, func(node string) bool {
 		if node == c.SelfID {
 			return c.Copies.Restoring()
 		}
-		return node == silent || !c.Responds(node)
+		p := c.find(node)
+		return node == also || p == nil || p.presence().health >= silent
 	})
 }
 
