@@ -79,7 +79,10 @@ func (c *checker) checkFinality(events []event, submission event) {
 func (c *checker) mayReadOlderCopy(e, final event) bool {
 	const reconnect = 3 // seconds
 	cutOff := func(f *fault) bool { return oneOf(f.kind, isolate, unplug) && f.at <= final.end+0.2 }
-	return c.replicated() && e.text == "queued" && e.node != final.node && slices.ContainsFunc(c.faultsAt(final.node, e.at-reconnect, e.end), cutOff)
+	frozenHolder := c.copies == atHolder && c.faultsAt(e.node, final.at, final.end+0.2).include(freeze) &&
+		c.faultsAt(e.node, e.at-reconnect, e.end).include(freeze)
+	return c.replicated() && e.text == "queued" && e.node != final.node &&
+		(frozenHolder || slices.ContainsFunc(c.faultsAt(final.node, e.at-reconnect, e.end), cutOff))
 }
 
 func (c *checker) runsOf(region, workload string) []event {
