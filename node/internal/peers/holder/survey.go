@@ -310,9 +310,9 @@ func (s *Service) Ready() error {
 	if err := s.Surveyed(); err != nil {
 		return err
 	}
-	c := s.choice()
+	c, settled := s.choice(), s.node.Cluster.Settled() == nil // otherwise the cluster gives the reason
 	switch {
-	case !(place{s}).Restoring() || s.node.Cluster.Settled() != nil || time.Since(s.fence.startedAt) > restoreWait:
+	case !(place{s}).Restoring() || !settled || time.Since(s.fence.startedAt) > restoreWait:
 	case c.Holder == "":
 		chans.Notify(s.wake)
 		return errUnsurveyed()
