@@ -100,12 +100,12 @@ func (w *storageWiring) addHolderCopies(c replication.Config) error {
 	w.holders, w.replicator = s, s.Replicator()
 	w.register(feature{
 		Name: "copies on members", Routes: peerRoute(holder.Path, s), ReadyForJobs: s.Ready, Diagnose: s.Diagnose,
-		Configure: func(c *api.Config) { c.CheckRestored, c.RerunsOf = s.CheckRestored, s.Reruns },
-		Health:    func(h *api.Health) { h.Replication = new(s.Status()) },
-		Usage:     func() (disk, memory int64) { return s.DiskBytes(), 0 },
-		Spare:     s.DiskBytes,
-		Orphans:   s.Orphans,
-		Close:     s.Close,
+		Configure:  func(c *api.Config) { c.CheckRestored, c.RerunsOf = s.CheckRestored, s.Reruns },
+		Health:     func(h *api.Health) { h.Replication = new(s.Status()) },
+		Usage:      func() (disk, memory int64) { return s.DiskBytes(), 0 },
+		Spare:      s.DiskBytes,
+		SoleCopies: s.SoleCopies,
+		Close:      s.Close,
 	})
 	return nil
 }

@@ -37,8 +37,8 @@ type Feature struct {
 	Usage func() (disk, memory int64)
 	// Spare returns the part of that disk space which the feature frees when jobs need it. It counts toward no limit.
 	Spare func() int64
-	// Orphans counts the jobs and transcripts of other nodes that may be only on this disk.
-	Orphans func() int
+	// SoleCopies counts the jobs and transcripts of other nodes that may be only on this disk.
+	SoleCopies func() int
 	// Backup writes the feature's files into the directory of a backup.
 	Backup func(ctx context.Context, dir string) error
 
@@ -81,10 +81,10 @@ func (fs *Features) ready(forJobs bool) (err error) {
 	return err
 }
 
-func (fs *Features) orphans() (n int) {
+func (fs *Features) soleCopies() (n int) {
 	for _, f := range *fs {
-		if f.Orphans != nil {
-			n += f.Orphans()
+		if f.SoleCopies != nil {
+			n += f.SoleCopies()
 		}
 	}
 	return n

@@ -70,7 +70,7 @@ func (n *Node) Shutdown(grace time.Duration) error {
 	stopServing()
 	n.Embedded.Close()
 	servers := n.closeServers(plan.servers)
-	left := n.Unfinished() + n.Features.orphans()
+	left := n.Unfinished() + n.Features.soleCopies()
 	features := runPhase(plan.features, log, n.stopSteps(plan.features)...)
 	late := runPhase(plan.late, log, step{"late attempts", n.queues.Wait})
 	store := runPhase(plan.store, log, step{"store", n.Close})

@@ -53,8 +53,8 @@ type ownState struct {
 	alone atomic.Bool
 	// answeredAt is when the holder was chosen or last responded, in Unix ns.
 	answeredAt atomic.Int64
-	// refusedAt is when the holder was last found full, in Unix ns. It changes at most once in patience.
-	refusedAt atomic.Int64
+	// fullAt is when the holder was last found full, in Unix ns. It changes at most once in patience.
+	fullAt atomic.Int64
 	// emptied is the epoch for which the holder has responded with errNewEpoch.
 	emptied atomic.Int64
 	// lease describes the last renewal.
@@ -139,9 +139,9 @@ func (s *Service) reconsider(v *survey) bool {
 		}
 	case hasCandidate && (mine.Holder == "" || (!s.holderAnswers() && v.safe)):
 		next = mine.successor(candidate, latest.Epoch)
-	case hasRoomier && s.wasRefused() && v.safe && v.errs[mine.Holder] == nil && !mine.Restoring:
+	case hasRoomier && s.holderWasFull() && v.safe && v.errs[mine.Holder] == nil && !mine.Restoring:
 		next = mine.successor(roomier, latest.Epoch)
-		s.own.refusedAt.Store(0)
+		s.own.fullAt.Store(0)
 	}
 	if next == mine {
 		return false
@@ -159,15 +159,15 @@ func (s *Service) holderAnswers() bool {
 	return time.Since(time.Unix(0, s.own.answeredAt.Load())) <= patience
 }
 
-// wasRefused reports whether the holder has lately lacked the room for an unfinished job.
-func (s *Service) wasRefused() bool {
-	return time.Since(time.Unix(0, s.own.refusedAt.Load())) < patience
+// holderWasFull reports whether the holder has lately lacked the room for an unfinished job.
+func (s *Service) holderWasFull() bool {
+	return time.Since(time.Unix(0, s.own.fullAt.Load())) < patience
 }
 
-// noteRefusal has the next survey look for a holder with more room.
-func (s *Service) noteRefusal() {
-	if !s.wasRefused() {
-		s.own.refusedAt.Store(time.Now().UnixNano())
+// noteFullHolder has the next survey look for a holder with more room.
+func (s *Service) noteFullHolder() {
+	if !s.holderWasFull() {
+		s.own.fullAt.Store(time.Now().UnixNano())
 		chans.Notify(s.wake)
 	}
 }
@@ -182,10 +182,10 @@ func (c choice) successor(holder cluster.Member, latest int64) choice {
 	return next
 }
 
-// nextHolder returns the candidate with some room that has the fewest other wards, and then the one that follows self by ID.
-// The order alone would give all wards to the first node of a cluster that grows one by one.
-func (v *survey) nextHolder(self, current string, room int64) (_ cluster.Member, ok bool) {
-	candidates := slices.DeleteFunc(slices.Clone(v.candidates), func(c candidate) bool { return c.ID == current || c.room < room })
+// nextHolder returns, among the candidates with at least minRoom, the one with the fewest other wards, and then the one
+// that follows self by ID. The order alone would give all wards to the first node of a cluster that grows one by one.
+func (v *survey) nextHolder(self, current string, minRoom int64) (_ cluster.Member, ok bool) {
+	candidates := slices.DeleteFunc(slices.Clone(v.candidates), func(c candidate) bool { return c.ID == current || c.room < minRoom })
 	if len(candidates) == 0 {
 		return cluster.Member{}, false
 	}

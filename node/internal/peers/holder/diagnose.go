@@ -35,12 +35,14 @@ func (s *Service) Status() apiwire.Replication {
 	return status
 }
 
-// Orphans counts the copies of the wards that have crashed or are restoring.
-func (s *Service) Orphans() (n int) {
+// SoleCopies counts the copies of the wards that have crashed or are restoring, and warns if there are any. It is for
+// the end of a shutdown, after which an operator may delete the disk.
+func (s *Service) SoleCopies() (n int) {
 	for _, w := range s.store.all() {
-		r, latest := w.record.Load(), s.table.placeOf(w.id)
+		r, latest, e := w.record.Load(), s.table.placeOf(w.id), s.node.Census.Member(w.id)
+		inherited := e.Has(census.Released) && !e.Has(census.Forgotten)
 		switch {
-		case r.released() || latest.Epoch > r.Epoch || s.node.Census.Member(w.id).Has(census.Released):
+		case r.released() || latest.Epoch > r.Epoch || inherited:
 		case w.age() < s.replicator.StaleAfter() && w.heard.Load() && !latest.restoring:
 		default:
 			n += r.Work + r.Finished

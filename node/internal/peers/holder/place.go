@@ -65,7 +65,7 @@ func (p place) Renew(ctx context.Context, l replication.Lease) (replication.Rene
 	}
 	r := got.Renewed.Renewal
 	if r.Full {
-		s.noteRefusal()
+		s.noteFullHolder()
 	}
 	if r.Taken > 0 {
 		s.fence.safeUntil.Store(0)
@@ -95,7 +95,7 @@ func (p place) Write(ctx context.Context, b replication.Batch) ([]replication.Ou
 	}
 	got, err := p.call(ctx, c, request{Write: &b})
 	if slices.Contains(got.Outcomes, replication.OutcomeFull) {
-		p.s.noteRefusal()
+		p.s.noteFullHolder()
 	}
 	return got.Outcomes, err == nil, err
 }

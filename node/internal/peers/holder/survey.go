@@ -314,8 +314,8 @@ func (s *Service) Ready() error {
 	switch {
 	case !(place{s}).Restoring() || !settled || time.Since(s.fence.startedAt) > restoreWait:
 	case c.Holder == "":
-		chans.Notify(s.wake)
-		return errUnsurveyed()
+		chans.Notify(s.wake) // the member list has settled since the last survey
+		return unsurveyed()
 	case s.holderAnswers():
 		return fault.New(fault.Unavailable, "the node is restoring its jobs from %s", c.Holder)
 	}
@@ -325,12 +325,12 @@ func (s *Service) Ready() error {
 // Surveyed implements Roster.
 func (s *Service) Surveyed() error {
 	if !chans.Poll(s.surveyed) {
-		return errUnsurveyed()
+		return unsurveyed()
 	}
 	return nil
 }
 
-func errUnsurveyed() error {
+func unsurveyed() error {
 	return fault.New(fault.Unavailable, "the node does not know which members hold copies yet")
 }
 

@@ -109,8 +109,10 @@ func (r *Replicator) insert(
 			r.awaitDeletion(ctx, c)
 		}
 	}()
-	if holder, err := r.awaitDecision(ctx, c, h, demanded); holder != nil || err != nil {
-		return store.Inserted{Holder: holder}, err
+	if c.decides {
+		if holder, err := r.awaitDecision(ctx, c, h, demanded); holder != nil || err != nil {
+			return store.Inserted{Holder: holder}, err
+		}
 	}
 	got, err = local(d)
 	if !j.RedriveOf.IsZero() {
@@ -138,11 +140,9 @@ func (r *Replicator) insert(
 
 // awaitDecision waits for the reply to a copy that decides whether its job may be stored. It returns the job of which
 // that is a duplicate, or nil.
-func (r *Replicator) awaitDecision(ctx context.Context, c *newCopy, h store.Handed, demanded bool) (holder *store.Holder, err error) {
-	if c.decides {
-		holder, err = r.awaitClaim(ctx, c, h.Job)
-	}
-	if c.decides && holder == nil && err == nil && demanded && !c.replicated {
+func (r *Replicator) awaitDecision(ctx context.Context, c *newCopy, h store.Handed, demanded bool) (*store.Holder, error) {
+	holder, err := r.awaitClaim(ctx, c, h.Job)
+	if holder == nil && err == nil && demanded && !c.replicated {
 		r.withdraw(c, h) // the copy may have arrived after all
 		err = r.notReplicated(c.refused)
 	}

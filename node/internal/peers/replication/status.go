@@ -76,7 +76,8 @@ func (r *Replicator) setState(s state, cause error) {
 	}
 	switch old := state(r.lease.state.Swap(int32(s))); {
 	case old == s:
-	case (s == full || old == full) && r.loggedFullLately(): // each job that does not fit changes the state twice
+	case (s == full && old == healthy || s == healthy && old == full) && r.loggedFullLately():
+		// Each job that does not fit changes the state twice.
 	case s == noHolder:
 		r.cfg.Logger.Info("new jobs get no copy until a member can hold it")
 	case s == healthy:

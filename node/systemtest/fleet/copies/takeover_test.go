@@ -219,6 +219,25 @@ func TestStoppingHolderCountsTheCopiesOfADeadNodeAsLeft(t *testing.T) {
 	})
 }
 
+func TestStoppingHolderCountsTheCopiesOfAForgottenNodeAsLeft(t *testing.T) {
+	run(t, "static", 3, func(w *world) {
+		w.submit(w.job("local", fixture.DelayedBy(time.Hour), func(s *client.Submission) { s.URL = "http://localhost:9000/" }))
+		time.Sleep(2 * time.Second)
+		w.holder.Kill(nodetest.ProcessDeath)
+		wipe(w.ward)
+		time.Sleep(35 * time.Second)
+		if _, err := w.third.Client().ForgetNode(w.ctx(), w.ward.Name); err != nil {
+			w.t.Fatal(err)
+		}
+		w.start(w.holder)
+		time.Sleep(30 * time.Second)
+		w.holder.Stop()
+		if log := strings.Join(w.holder.Log(), "\n"); !strings.Contains(log, "left_on_disk=1") {
+			w.t.Error("the log does not count the copy")
+		}
+	})
+}
+
 func TestJobForLoopbackWaitsForItsMachine(t *testing.T) {
 	run(t, "static", 3, func(w *world) {
 		w.backlog(1, 30*time.Second)
