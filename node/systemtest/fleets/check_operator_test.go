@@ -50,7 +50,7 @@ func (c *checker) checkFilter(command event) {
 }
 
 // missedByTakeover reports whether a node accepted a job while it was cut off from its peers and Valkey, was taken
-// over before a command, and has run the job before its return. No other node can know of such a job.
+// over before a command, and has run or shown the job before its return. No other node can know of such a job.
 func (c *checker) missedByTakeover(ack, command, r event) bool {
 	return c.replicated() && slices.ContainsFunc(c.faultsAt(ack.node, ack.at, ack.end), func(f *fault) bool {
 		return f.kind == isolate && command.at > f.at+takeoverTime && r.at < f.end
@@ -73,11 +73,11 @@ func (c *checker) checkPause(command, end event, earlier []event) {
 }
 
 // startedBlind reports whether a node has started on an empty disk, and all its peers have been absent from then until
-// a time. Nothing can have told it of them, or of a pause.
+// a time, or have lost their disks too. Nothing can have told it of them, or of a pause.
 func (c *checker) startedBlind(node string, until float64) bool {
 	return slices.ContainsFunc(c.faultsAt(node, 0, until), func(f *fault) bool {
 		absent := filter(c.faultsAt(regionOf(node), f.end, f.end), func(o *fault) bool {
-			return o.place != node && slices.Contains(absences, o.kind) && o.end >= until
+			return o.place != node && slices.Contains(absences, o.kind) && (o.end >= until || slices.Contains(diskLosses, o.kind))
 		})
 		alone := len(absent) >= max(c.sizes[regionOf(node)]-1, 1)
 		return oneOf(f.kind, wipe, replace) && f.end <= until && alone

@@ -67,7 +67,7 @@ func (t task) delete(kind eventKind, path string) event {
 	return e
 }
 
-// checkDeletion checks that no node shows or starts a job once its deletion has succeeded. It excuses nothing.
+// checkDeletion checks that no node shows or starts a job once its deletion has succeeded.
 func (c *checker) checkDeletion(events []event) {
 	acks := filter(ofKind(events, submit), event.ok)
 	for _, deletion := range filter(ofKind(events, deleteJob, deleteFilter, deleteUser), event.ok) {
@@ -75,7 +75,7 @@ func (c *checker) checkDeletion(events []event) {
 			shown := oneOf(e.kind, deletedLookup, auditJob) && e.ok() && e.at >= deletion.end
 			ran := e.kind == run && e.id == acks[0].id && e.at > deletion.end+inTransit && !c.wasHeldInNetwork(e)
 			if shown || ran {
-				c.add(aboutCommands, "deletion-undone", false, acks[0], deletion, e)
+				c.add(aboutCommands, "deletion-undone", c.missedByTakeover(acks[0], deletion, e), acks[0], deletion, e)
 				break
 			}
 		}

@@ -83,6 +83,10 @@ func (w *world) inject(f *fault) {
 	case rolling:
 		w.restartInTurn(f.place, min(f.lasts, 3))
 	case join:
+		// Otherwise the node would found a cluster of its own, as in a partition.
+		for limit := w.now() + 120; w.now() < limit && w.running(m.region()) == nil; {
+			sleep(1)
+		}
 		w.start(m)
 	case reload:
 		w.writeConfig(m.region(), 101+int(f.at))

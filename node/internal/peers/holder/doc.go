@@ -12,7 +12,8 @@
 //
 //   - The holder acts only if no member has seen the ward lately, and if either a majority responds, or the ward's
 //     address has refused every connection since its lease lapsed (judge.go).
-//   - A ward for which a majority is silent suspends its copied jobs after a third of the takeover time (fence.go).
+//   - A ward for which a majority is silent suspends its copied jobs as soon as a survey shows that, and
+//     at the latest after a third of the takeover time (fence.go).
 //
 // Any majority that responds to the holder is silent for the ward, because a member that the ward reaches has seen it.
 //

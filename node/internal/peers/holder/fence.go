@@ -46,6 +46,9 @@ type period struct {
 func (s *Service) Fenced() bool {
 	now, checkedAt := time.Now().UnixMilli(), s.replicator.CheckedAt().UnixMilli()
 	grace := max(s.takeoverTime()/3, 3*s.replicator.Interval()/2)
+	if members := s.fence.waitsFor.Load(); members != nil && *members != nil { // each job that starts now may run twice
+		grace = min(grace, s.replicator.StaleAfter())
+	}
 	return now-checkedAt >= grace.Milliseconds() && now >= s.fence.safeUntil.Load()
 }
 

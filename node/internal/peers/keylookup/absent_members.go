@@ -86,6 +86,15 @@ func (s *Service) gone(p *peer) bool {
 	return at.health >= abandoned && time.Since(at.seenAt) >= maxSilence
 }
 
+// wasReplaced reports whether a member that this process has never seen was taken over or given up. Its peers stopped
+// asking it long ago, but a static member list still has it.
+func (s *Service) wasReplaced(p *peer) bool {
+	if p.presence().seen {
+		return false
+	}
+	return (s.Released != nil && s.Released(p.id)) || (s.Holders != nil && s.Copies.TakenOver(p.id))
+}
+
 // anyAbsent reports whether order keys wait for a member that does not respond.
 func (s *Service) anyAbsent() bool {
 	return slices.ContainsFunc(s.known(), func(p *peer) bool { return p.presence().health != responsive && !s.givenUp(p) })

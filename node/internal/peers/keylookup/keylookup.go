@@ -225,7 +225,11 @@ func (s *Service) ask(ctx context.Context, l lookup, peers []*peer) (got round) 
 	pending := 0
 	for _, p := range peers {
 		timeout := announceTimeout
-		switch p.stepFor(l.tenant, l.announce, now) {
+		step := p.stepFor(l.tenant, l.announce, now)
+		if step != skip && s.wasReplaced(p) {
+			continue
+		}
+		switch step {
 		case skip:
 			continue
 		case unknown:

@@ -63,6 +63,50 @@ func TestNodeThatIsCutOffRunsOnlyItsNewJobs(t *testing.T) {
 	}
 }
 
+func TestNodeThatIsCutOffStopsItsBacklogWithinSeconds(t *testing.T) {
+	run(t, "gossip", 3, func(w *world) {
+		w.backlog(20, 6*time.Second)
+		w.Cut(w.ward, true)
+		time.Sleep(takeoverTime)
+		w.Cut(w.ward, false)
+		time.Sleep(30 * time.Second)
+		w.wantRuns(20)
+	})
+}
+
+func TestShortPartitionDelaysTheBacklogOnlyWhileItLasts(t *testing.T) {
+	run(t, "static", 3, func(w *world) {
+		w.backlog(1, 8*time.Second)
+		w.Cut(w.ward, true)
+		time.Sleep(12 * time.Second)
+		w.Cut(w.ward, false)
+		time.Sleep(4 * time.Second)
+		w.wantRuns(1)
+	})
+}
+
+func TestNodeThatStartsLongAfterATakeoverDoesNotWaitForTheDeadMember(t *testing.T) {
+	run(t, "static", 3, func(w *world) {
+		w.backlog(1, 10*time.Second)
+		w.ward.Kill(nodetest.PowerCut)
+		time.Sleep(2 * takeoverTime)
+		for _, n := range []*nodetest.Node{w.holder, w.third} { // one of them owns the user now
+			n.Stop()
+			w.start(n)
+		}
+		for i := range 10 {
+			s, began := w.job(fmt.Sprint("later-", i)), time.Now()
+			if _, err := w.third.Client().Submit(w.ctx(), s); err != nil {
+				w.t.Fatal(err)
+			}
+			if took := time.Since(began); took > time.Second {
+				w.t.Fatalf("a submission took %v", took)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
 func TestSuspendedMachineRunsNothingThatWasTakenOver(t *testing.T) {
 	run(t, "static", 3, func(w *world) {
 		w.backlog(20, 30*time.Second)
@@ -196,9 +240,11 @@ func TestCleanStopNeedsNoTakeover(t *testing.T) {
 func TestHolderWaitsForTheLongerTakeoverTimeOfItsWard(t *testing.T) {
 	run(t, "static", 3, func(w *world) {
 		w.backlog(3, 30*time.Second)
-		w.Net.Cut(w.ward.Machine, w.holder.Machine)
-		w.Net.Cut(w.ward.Machine, w.third.Machine)
+		w.Cut(w.ward, true)
 		time.Sleep(2 * takeoverTime)
+		w.wantRuns(0)
+		w.Cut(w.ward, false)
+		time.Sleep(10 * time.Second)
 		w.wantRuns(3)
 	}, func(c *node.Config) {
 		if c.Cluster.SelfID == "node-0" {

@@ -34,7 +34,11 @@ func TestReloadSavesAJobThatWaitsForItsLastRetry(t *testing.T) {
 			t.Errorf("GET /targets returns %s", body)
 		}
 		end()
-		within(t, 6*time.Minute, "the job", func() { wantDelivered(t, s, []string{id}) })
+		recovered := time.Now()
+		wantDelivered(t, s, []string{id}) // it polls too rarely to time the job
+		if took := requestsSince(s.Target, recovered)[0].At.Sub(recovered); took > 6*time.Minute {
+			t.Errorf("the job took %v, want at most 6m", took)
+		}
 
 		s.LoadYAML(path, "defaults: {rps: 50}")
 		if j := s.Get(id); j.MaxRetries != 14 || j.RetriesFromTarget {
