@@ -120,7 +120,7 @@ func TestUnreachablePeersLeaveTheEqualShare(t *testing.T) {
 		for _, n := range r.Nodes {
 			wantRate(w, "cut off", n, 9.5)
 		}
-	}, fixture.Shares(30, 30))
+	}, fixture.Shares(30, 30), fixture.WithoutCopies) // a node that is cut off holds back the jobs that have a copy
 }
 
 // The borrower is cut off, so it uses its lease to the end and cannot report the lease to the restarted lender.
