@@ -10,7 +10,8 @@ func (c *checker) checkDeparture() {
 	}
 	for _, ack := range ofKind(c.history, submit, ordered) {
 		ends := ofKind(c.byKey[ack.key], run, webhook)
-		if ack.ok() && !oneOf(ack.key.workload(), pausedJobs, backlogJobs) && ack.end < f.at && ends != nil && ends[len(ends)-1].at > f.at+failoverLimit {
+		limit := f.at + failoverLimit + c.waitInOrder(ack, f)
+		if ack.ok() && !oneOf(ack.key.workload(), pausedJobs, backlogJobs) && ack.end < f.at && ends != nil && ends[len(ends)-1].at > limit {
 			c.add(aboutJobs, "late-failover", false, ack, ends)
 		}
 	}
@@ -33,6 +34,16 @@ func (c *checker) checkDeparture() {
 			c.add(aboutCommands, "sent-after-drain", false, done[0], e)
 		}
 	}
+}
+
+// waitInOrder returns for how many seconds the earlier jobs of an order key have run since a departure.
+func (c *checker) waitInOrder(ack event, f *fault) (seconds float64) {
+	for _, r := range c.runsOf(ack.key.region(), ack.key.workload()) {
+		if ack.kind == ordered && r.key.number() < ack.key.number() && r.at > f.at {
+			seconds += r.end - r.at
+		}
+	}
+	return seconds
 }
 
 // wasNotCopied reports whether the node of e was lost or cut off before it could copy the outcome, and before its jobs could be taken.

@@ -63,11 +63,18 @@ func (c *checker) checkHealthyNodes() {
 // asksForJobOf reports whether e reads or cancels a job that is on the node of a fault, before that node is back.
 func (c *checker) asksForJobOf(e event, f *fault) bool {
 	isThere := slices.ContainsFunc(c.byKey[e.key], func(o event) bool {
-		return acceptedBy(o.id, f.place) || oneOf(o.kind, run, webhook) && f.touches(o.node)
+		return acceptedBy(o.id, f.place) || oneOf(o.kind, run, webhook) && f.touches(o.node) || c.hasOnlyItsCopy(o.id, f)
 	})
 	restoring := oneOf(f.kind, wipe, replace) && e.at < f.end+restoreLimit &&
 		(strings.Contains(e.text, "only its copy") || strings.Contains(e.text, "is restoring job"))
 	return oneOf(e.kind, lookup, cancelJob) && isThere && (e.at < f.end+noticeLimit || restoring)
+}
+
+// hasOnlyItsCopy reports whether a job's node has lost its disk, and had not restored the job when a fault began.
+func (c *checker) hasOnlyItsCopy(id string, f *fault) bool {
+	return c.copies == atHolder && slices.ContainsFunc(c.faultsAt("", f.at-restoreLimit, f.end), func(o *fault) bool {
+		return slices.Contains(diskLosses, o.kind) && acceptedBy(id, o.place)
+	})
 }
 
 // repeatsHeldJob reports whether e is the prompt 503 for the key of a job that a node with a new ID has yet to inherit.
