@@ -36,7 +36,9 @@ func (w *peerWiring) addHandoff() (err error) {
 	}
 	w.register(feature{Name: "handoff", Routes: w.handoff.Routes(), Run: w.handoff.Resume, Drain: w.handoff.AnnounceKeys})
 	w.addReach()
-	w.addFinishedJobs(rebalancer.Enabled)
+	w.addFinishedJobs(func() bool {
+		return rebalancer.Enabled() && (w.storage.holders == nil || !w.storage.holders.MayDropJobs())
+	})
 	return nil
 }
 

@@ -153,6 +153,9 @@ func (w *reportWiring) addFleet() error {
 	if w.storage.replicator != nil {
 		service.Copies = w.storage.replicator.Group().CopiesOf
 	}
+	if w.storage.holders != nil {
+		service.TakeOverFirst = w.storage.holders.TakeOverBeforeForget
+	}
 	w.register(feature{Name: "fleet", Routes: service.Routes(), Close: peers.Close})
 	return nil
 }

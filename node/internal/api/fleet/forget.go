@@ -24,6 +24,10 @@ func (s *Service) serveForget(w http.ResponseWriter, r *http.Request) {
 		Node: e.ID, Jobs: loss.Jobs, Transcripts: loss.Transcripts, ReportedAt: loss.ReportedAt,
 	}
 	err := s.checkForgettable(r.Context(), e)
+	var tookOver bool
+	if err == nil && s.TakeOverFirst != nil && e.Region == s.Census.Region && !e.Has(census.Released) {
+		tookOver, err = s.TakeOverFirst(r.Context(), e.ID)
+	}
 	switch {
 	case err == nil:
 		evidence := census.Released | census.Dead
@@ -31,7 +35,7 @@ func (s *Service) serveForget(w http.ResponseWriter, r *http.Request) {
 			evidence |= census.Forgotten
 		}
 		s.Census.Record(evidence, e.Region, e.ID)
-		if e.Has(census.TakenOver) {
+		if tookOver || e.Has(census.TakenOver) {
 			e.Jobs, e.Transcripts = e.Uncopied, e.UncopiedTranscripts
 		}
 		forgotten.Jobs += e.Jobs

@@ -52,6 +52,11 @@ func (s *Service) Fenced() bool {
 	return now-checkedAt >= grace.Milliseconds() && now >= s.fence.safeUntil.Load()
 }
 
+// MayDropJobs reports whether the store may still have jobs that were taken over. No peer must rely on those.
+func (s *Service) MayDropJobs() bool {
+	return s.Fenced() || (s.choice().Holder != "" && !s.own.lease.Load().clean)
+}
+
 // updateFence sets survey.safe, and records the evidence.
 func (s *Service) updateFence(v *survey) {
 	mine, reported := s.choice(), s.table.placeOf(s.cfg.Self.ID)

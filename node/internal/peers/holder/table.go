@@ -126,7 +126,8 @@ func (t *table) keep(known func(id string) bool) {
 func (t *table) derive() {
 	places := make(map[string]placement)
 	add := func(w wardReport) {
-		if w.Epoch > places[w.Node].Epoch {
+		// One epoch has two holders if the holder's disk has passed to a new ID.
+		if p := places[w.Node]; w.Epoch > p.Epoch || (w.Epoch == p.Epoch && w.At > p.At) {
 			places[w.Node] = placement{wardReport: w, Holder: cluster.Member{ID: w.Holder, Address: w.HolderAddress}}
 		}
 	}

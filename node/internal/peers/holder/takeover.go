@@ -266,6 +266,17 @@ func (g group) TakeOver(ctx context.Context, node string, all bool) (int, error)
 	return q.From.Moved, nil
 }
 
+// TakeOverBeforeForget takes over what a responding holder has of a node that an operator gives up. The holder would
+// do so by itself, but only after the node's chats had begun again as lost.
+func (s *Service) TakeOverBeforeForget(ctx context.Context, node string) (tookOver bool, _ error) {
+	p := s.table.placeOf(node)
+	if p.Epoch == 0 || p.Phase == taken || (p.Holder.ID != s.cfg.Self.ID && !s.node.Responds(p.Holder.ID)) {
+		return false, nil
+	}
+	_, err := group{s}.TakeOver(ctx, node, false)
+	return err == nil, err
+}
+
 // responds reports whether a node runs now, with or without copies.
 func (s *Service) responds(ctx context.Context, node string) bool {
 	m, ok := s.known()[node]

@@ -107,6 +107,24 @@ func TestNodeThatStartsLongAfterATakeoverDoesNotWaitForTheDeadMember(t *testing.
 	})
 }
 
+func TestJobThatEndedAtBothNodesKeepsOneResult(t *testing.T) {
+	run(t, "static", 3, func(w *world) {
+		ids := w.backlog(5, time.Second)
+		w.Net.Cut(w.ward.Machine, w.holder.Machine)
+		time.Sleep(2 * time.Second)
+		w.ward.Kill(nodetest.ProcessDeath)
+		w.Net.Heal(w.ward.Machine, w.holder.Machine)
+		time.Sleep(takeoverTime)
+		// The peers return the results before the ward has read its taken list.
+		w.Net.SetPath(w.ward.Machine, w.holder.Machine, nodetest.Path{Cut: true})
+		w.start(w.ward)
+		time.Sleep(40 * time.Second)
+		w.Net.SetPath(w.ward.Machine, w.holder.Machine, nodetest.Path{})
+		time.Sleep(time.Minute)
+		w.wantStatus(w.third, job.Completed, ids...)
+	})
+}
+
 func TestSuspendedMachineRunsNothingThatWasTakenOver(t *testing.T) {
 	run(t, "static", 3, func(w *world) {
 		w.backlog(20, 30*time.Second)

@@ -170,6 +170,23 @@ func TestExportDoesNotCallTheChatOfAFormerMemberExpired(t *testing.T) {
 	})
 }
 
+func TestForgetContinuesTheChatsThatHaveACopy(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		nodes := w.cluster("gossip", "", "a", "b")
+		a, b := nodes[0], nodes[1]
+		session := w.chatOf("s", "b", "a").id
+		w.append(a, session, "1", http.StatusCreated)
+		b.Kill(nodetest.PowerCut)
+		time.Sleep(4 * time.Minute)
+		if got, err := a.Client().ForgetNode(t.Context(), "b"); err != nil || got.Transcripts != 0 {
+			t.Fatalf("got %+v, %v", got, err)
+		}
+		w.append(a, session, "2", http.StatusCreated)
+		time.Sleep(time.Minute)
+		w.expectHistory(a, session, "append:1", "append:2")
+	})
+}
+
 func TestNodeThatWasCutOffMergesItsBranchAndMarksTheRest(t *testing.T) {
 	run(t, func(t *testing.T, w *world) {
 		nodes := w.cluster("static", "", "a", "b", "c")
