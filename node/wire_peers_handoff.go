@@ -37,7 +37,7 @@ func (w *peerWiring) addHandoff() (err error) {
 	w.register(feature{Name: "handoff", Routes: w.handoff.Routes(), Run: w.handoff.Resume, Drain: w.handoff.AnnounceKeys})
 	w.addReach()
 	w.addFinishedJobs(func() bool {
-		return rebalancer.Enabled() && (w.storage.holders == nil || !w.storage.holders.MayDropJobs())
+		return rebalancer.Enabled() && (w.storage.holders == nil || !w.storage.holders.MayHaveTakenJobs())
 	})
 	return nil
 }

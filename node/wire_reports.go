@@ -154,7 +154,7 @@ func (w *reportWiring) addFleet() error {
 		service.Copies = w.storage.replicator.Group().CopiesOf
 	}
 	if w.storage.holders != nil {
-		service.TakeOverFirst = w.storage.holders.TakeOverBeforeForget
+		service.TakeOverBeforeForget = w.storage.holders.TakeOverBeforeForget
 	}
 	w.register(feature{Name: "fleet", Routes: service.Routes(), Close: peers.Close})
 	return nil

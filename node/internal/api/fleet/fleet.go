@@ -61,10 +61,10 @@ type Service struct {
 	Listing *Listing
 	Census  *census.Table
 	Checks  func(context.Context) diagnosis.Checks
-	// Copies returns what the copies show of an absent node's jobs. It is nil without replication.
+	// Copies counts an absent node's jobs that wait in Valkey or at its holder. It is nil without replication.
 	Copies func(ctx context.Context, region, id string) (waiting int, takenOver bool)
-	// TakeOverFirst takes over a member that is about to be forgotten, if that is possible now. It may be nil.
-	TakeOverFirst func(ctx context.Context, id string) (tookOver bool, err error)
+	// TakeOverBeforeForget takes over a member that is about to be forgotten, if that is possible now. It may be nil.
+	TakeOverBeforeForget func(ctx context.Context, id string) (tookOver bool, err error)
 
 	Seal      cluster.Seal
 	Transport http.RoundTripper

@@ -25,8 +25,8 @@ func (s *Service) serveForget(w http.ResponseWriter, r *http.Request) {
 	}
 	err := s.checkForgettable(r.Context(), e)
 	var tookOver bool
-	if err == nil && s.TakeOverFirst != nil && e.Region == s.Census.Region && !e.Has(census.Released) {
-		tookOver, err = s.TakeOverFirst(r.Context(), e.ID)
+	if err == nil && s.TakeOverBeforeForget != nil && e.Region == s.Census.Region && !e.Has(census.Released) {
+		tookOver, err = s.TakeOverBeforeForget(r.Context(), e.ID)
 	}
 	switch {
 	case err == nil:

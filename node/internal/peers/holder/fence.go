@@ -52,8 +52,9 @@ func (s *Service) Fenced() bool {
 	return now-checkedAt >= grace.Milliseconds() && now >= s.fence.safeUntil.Load()
 }
 
-// MayDropJobs reports whether the store may still have jobs that were taken over. No peer must rely on those.
-func (s *Service) MayDropJobs() bool {
+// MayHaveTakenJobs reports whether the store may still have jobs that were taken over. The node will delete
+// those, so a peer must not give up its own finished job for one of them.
+func (s *Service) MayHaveTakenJobs() bool {
 	return s.Fenced() || (s.choice().Holder != "" && !s.own.lease.Load().clean)
 }
 
