@@ -149,6 +149,8 @@ type ValkeyConfig struct {
 	URL     string `section:"Valkey" env:"AQUIFER_VALKEY_URL" unit:"URL" secret:"url" doc:"URL of Valkey: redis://, rediss://, valkey:// or valkeys://, with user, password, host, port and database. The parameter addr= adds further addresses, and master_set= selects Sentinel."`
 	CAFile  string `env:"AQUIFER_VALKEY_CA_FILE" unit:"path" doc:"PEM file with the CA certificates to trust instead of the system's. The node notices a change within 10 s."`
 	HashTag string `env:"AQUIFER_VALKEY_HASHTAG" doc:"Hash tag that keeps the cluster's keys in one slot of a Valkey Cluster. Leave it empty for any other Valkey."`
+
+	FleetName string `env:"AQUIFER_FLEET_NAME" unit:"name" doc:"Name under which all of the fleet's keys in Valkey stand, so that several fleets can use one Valkey. All nodes of all regions need the same name. Data under another name is not read. See docs/operate/valkey.md."`
 }
 
 // target returns the Valkey at url, which need not be c.URL.

@@ -29,7 +29,7 @@ func (c *Config) check(r *settings.Report) {
 	for _, check := range []func(*settings.Report){
 		settings.Of(c).Check, c.checkAddresses, c.checkTimings, c.checkTokens, c.checkNetworks, c.checkCluster, c.checkRegions, c.Signing.check, c.checkServices,
 		c.checkSharedStore, c.checkValkey, c.checkWebSocket, c.Tracing.check, c.Browsers.check, c.checkTLS, c.OutboundProxy.check,
-		c.checkReplication,
+		c.checkReplication, c.checkFleetName,
 	} {
 		check(r)
 	}

@@ -169,7 +169,8 @@ func (w *peerWiring) newMemberProvider(tenants *membership.ActiveTenants, wasAlo
 		}, gossip.Deps{Network: w.deps.Gossip, Logger: w.deps.Logger, Registerer: w.deps.Registry}), err
 	case providerValkey:
 		return membership.Valkey(valkey.Config{
-			Self: c.self(), Aliases: membership.Aliases(w.cfg.Listen), Prefix: c.ValkeyPrefix, HashTag: w.cfg.Valkey.HashTag,
+			Self: c.self(), Aliases: membership.Aliases(w.cfg.Listen),
+			Prefix: w.cfg.keyPrefixes().cluster, HashTag: w.cfg.Valkey.HashTag,
 			Heartbeat: seconds(c.HeartbeatSecs), TTL: seconds(c.InstanceTTLSecs), Idle: seconds(c.IdleSecs),
 			Busy: tenants.Busy, Work: tenants.All, Load: tenants.Count, Logger: w.deps.Logger, Registerer: w.deps.Registry,
 		}, link.Config{

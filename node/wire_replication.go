@@ -68,6 +68,7 @@ func (w *storageWiring) addValkeyCopies(c replication.Config) (err error) {
 	settings := replication.ValkeyConfig{
 		Target: w.valkeyTarget(w.cfg.Valkey.URL), Group: w.cfg.Replication.Group, Cluster: w.cfg.Cluster.describe(),
 		Address: w.cfg.Cluster.self().Address, WaitReplicas: w.cfg.Replication.WaitReplicas,
+		Prefix: w.cfg.keyPrefixes().copies,
 	}
 	if w.cfg.Regions.enabled() {
 		settings.Region = w.cfg.Regions.Self

@@ -242,11 +242,12 @@ func (w *storageWiring) addSharedIdempotency(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read store identity: %w", err)
 	}
-	c := w.cfg.Remote
+	c, prefixes := w.cfg.Remote, w.cfg.keyPrefixes()
 	w.shared, err = idempotency.New(results.Config{
 		Target: w.valkeyTarget(w.cfg.Valkey.URL), Node: w.cfg.nodeTag(), Instance: strconv.FormatUint(identity, 16),
-		Timeout: c.Timeout(), TTL: c.TTL(), Claims: w.cfg.claimsKeys(), Clustered: w.cfg.Cluster.Enabled, Prefix: c.IdempotencyPrefix,
-		Results: c.ResultEnabled, ResultPrefix: c.ResultPrefix, MaxBytes: c.ResultMaxBytes, AddRoundTrips: !w.cfg.hasClaimTimeout(),
+		Timeout: c.Timeout(), TTL: c.TTL(), Claims: w.cfg.claimsKeys(), Clustered: w.cfg.Cluster.Enabled,
+		Prefix: prefixes.idempotency, ResultPrefix: prefixes.results,
+		Results: c.ResultEnabled, MaxBytes: c.ResultMaxBytes, AddRoundTrips: !w.cfg.hasClaimTimeout(),
 		Logger: w.deps.Logger, Registerer: w.deps.Registry,
 	}, w.store)
 	if err != nil {

@@ -84,9 +84,9 @@ func (w *socketWiring) addValkeyTranscripts(s *sockets.Store) error {
 	}
 	c := w.cfg.WebSocket
 	s.Valkey = valkeylog.New(valkeylog.Config{
-		Link: conn, Prefix: c.StreamPrefix, Retention: w.cfg.transcriptRetention(), Shards: c.ReaderShards,
+		Link: conn, Prefix: w.cfg.keyPrefixes().transcripts, Retention: w.cfg.transcriptRetention(),
 		Keys: strings.Join(w.cfg.Replication.Keys, ","), HasEarlierWriters: w.peers.census.HasEarlierRelease,
-		Logger: w.deps.Logger,
+		Shards: c.ReaderShards, Logger: w.deps.Logger,
 	})
 	distance := &sockets.Distance{HasSite: w.hasReplayRoute, Region: w.cfg.Regions.Self, Logger: w.deps.Logger}
 	distance.Ping = func(ctx context.Context) error {

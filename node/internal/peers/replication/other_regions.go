@@ -43,7 +43,7 @@ type Region struct {
 
 // Region returns the group of a region, which may be this one.
 func (r *Valkey) Region(name string) Region {
-	return Region{r, newKeyspace(r.settings.Group[:len(r.settings.Group)-len(r.settings.Region)] + name)}
+	return Region{r, r.settings.keyspaceOf(r.settings.Group[:len(r.settings.Group)-len(r.settings.Region)] + name)}
 }
 
 // in returns a script that runs on the region's keys.

@@ -40,6 +40,8 @@ var errUnavailable = errors.New("the node has no lease for its copies")
 // ValkeyConfig configures replication to Valkey.
 type ValkeyConfig struct {
 	Target link.Target
+	// Prefix starts all keys, and is followed by the group. Empty means "aquifer:".
+	Prefix string
 	// Group names the nodes that take over each other's jobs.
 	Group string
 	// Region is the end of Group, or empty without regions.
@@ -75,14 +77,15 @@ type keyspace struct {
 	keys   []string // that each script declares
 }
 
-func newKeyspace(group string) keyspace {
-	prefix := "aquifer:{" + group + "}:" // the braces are a hash tag, which keeps the keys in one slot of a Valkey Cluster
+func (c ValkeyConfig) keyspaceOf(group string) keyspace {
+	// The braces are a hash tag, which keeps the keys in one slot of a Valkey Cluster.
+	prefix := cmp.Or(c.Prefix, "aquifer:") + "{" + group + "}:"
 	return keyspace{prefix, valkeyscript.Keys(prefix + "nodes")}
 }
 
 // NewValkey returns a Valkey that has not contacted the server yet.
 func NewValkey(c Config, settings ValkeyConfig) (_ *Valkey, err error) {
-	r := &Valkey{keyspace: newKeyspace(settings.Group), settings: settings, scripts: newScripts()}
+	r := &Valkey{keyspace: settings.keyspaceOf(settings.Group), settings: settings, scripts: newScripts()}
 	r.memory.last.Store(new(serverMemory))
 	if r.Replicator, err = New(c, valkeyPlace{r}, valkeyGroup{r}); err != nil {
 		return nil, err
