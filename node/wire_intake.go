@@ -159,6 +159,7 @@ func (w *intakeWiring) newProxy(in *intake.Intake) *proxy.Proxy {
 	return proxy.New(proxy.Config{
 		Intake: in, Worker: w.jobs.runner.Worker, Hub: w.jobs.hub, Attempts: w.transport.attempts, Room: w.jobs.runner.Memory, Load: w.jobs.admission.Load,
 		Rerouting: w.jobs.queue.Rerouting, Keep: in.Keep, Clients: w.jobs.clients, Registerer: w.deps.Registry,
+		AwaitHost: w.jobs.queue.AwaitHost, HostWait: w.jobs.runner.Worker.DirectTimeout,
 	})
 }
 

@@ -182,7 +182,7 @@ func (w *jobWiring) build(context.Context) error {
 		Line: job.Calls, Runner: w.runner, Settings: w.limits.policy.TargetSettings, Paused: w.limits.holdsJobs, Pools: w.pool.registry,
 		PauseReason: w.limits.policy.HoldReason, Prompts: &w.models.prompts, Users: w.limits.users, Draining: w.draining.Load,
 		DefaultHold: w.limits.policy.TargetHold, Delivery: w.limits.policy.TargetDelivery, KeepsBacklog: w.cfg.ShutdownKeepBacklog,
-		DiskWait: w.storage.resultRoom.LatestStop,
+		DiskWait: w.storage.resultRoom.LatestStop, HostLimits: w.limits.hosts,
 	})
 	if w.storage.shares != nil {
 		w.shares = w.storage.shares

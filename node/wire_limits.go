@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/knownhosts"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
@@ -25,6 +26,7 @@ import (
 // limitParts holds what decides how fast a target or a user is served.
 type limitParts struct {
 	policy     *targets.Policy
+	hosts      *hostlimit.Set
 	users      *userlimit.Policy
 	knownHosts knownhosts.Set
 	pauses     *pauses.Service // set by connect
@@ -62,6 +64,7 @@ func (w *limitWiring) build(ctx context.Context) (err error) {
 		Targets: w.cfg.Targets, Webhooks: w.cfg.Webhooks, HintTTL: w.cfg.Pacing.HintTTL(), Idle: w.cfg.Pacing.Idle(),
 		BackoffMax: w.cfg.RetryMaxBackoff(), Cooldown: w.cfg.cooldown(), Store: w.storage.store, Logger: w.deps.Logger,
 	})
+	w.hosts = hostlimit.NewSet(w.policy.TargetSettings)
 	return err
 }
 

@@ -28,7 +28,7 @@ func (w *poolWiring) build(context.Context) error {
 		Changed: func(target string) { w.jobs.queue.Refresh(target) }, Queues: func() []queue.View { return w.jobs.queue.Views() },
 		PoolQueues: func() []queue.View { return w.jobs.queue.PoolViews() },
 		Send:       dispatch.New(dispatch.Config{Client: w.transport.egress.WithoutRedirects(), MaxResponseBytes: pool.MaxCheckBytes}).Do,
-		LookupIP:   w.deps.LookupIP, Logger: w.deps.Logger, Registerer: w.deps.Registry,
+		LookupIP:   w.deps.LookupIP, Logger: w.deps.Logger, Registerer: w.deps.Registry, HostLimits: w.limits.hosts,
 	})
 	w.limits.policy.SetPools(w.registry)
 	w.register(feature{

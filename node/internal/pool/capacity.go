@@ -33,7 +33,7 @@ type conditions struct {
 func (p *pool) conditions(share targets.PoolShare, now time.Time) conditions {
 	c := conditions{share: share, now: now, rate: p.rate(now), maxWait: minSendWait}
 	for _, m := range p.members {
-		c.bounded = c.bounded || m.static || m.maxConcurrent(share) != unlimited
+		c.bounded = c.bounded || m.static || m.maxConcurrent(share) != unlimited || m.sender.Limiter() != nil
 	}
 	c.allDown = allDown(p.members, now)
 	if c.rate > 0 {
@@ -102,12 +102,12 @@ func (p *pool) capacity(share targets.PoolShare, now time.Time) targets.PoolCapa
 	c.allDown = c.allDown || total.Listed
 	own, usable, usual := share.WithLent(), p.inFlight, 0
 	for _, m := range p.members {
-		usable += m.room(&c, true)
+		usable += min(m.room(&c, true), m.hostRoom())
 		total.Automatic = total.Automatic || m.adaptive(share)
 		total.ByKind = total.ByKind || m.adaptive(share) && m.slots.auto.OnlyPlain() && m.roomWithin(m.ownSlots(share), &c, true) > 0
-		if n := m.maxConcurrent(own); n != unlimited && !m.out() {
+		if n := min(m.maxConcurrent(own), m.hostSlots()); n != unlimited && !m.out() {
 			usual += n
-			total.Rising = total.Rising || n < m.ownSlots(own) && m.slots.auto.Rising()
+			total.Rising = total.Rising || n < min(m.ownSlots(own), m.hostSlots()) && m.slots.auto.Rising()
 		}
 	}
 	total.MaxConcurrent = max(usable, usual, 1)

@@ -24,7 +24,7 @@ func (m *member) limitWait(call *placement.Call, now time.Time) time.Duration {
 	if call == nil {
 		return m.limits.Wait(&quota.Amounts{ratelimit.Requests: 1, ratelimit.Tokens: 1}, now)
 	}
-	return m.limits.Wait(&call.Demand.Amounts, now)
+	return max(m.limits.Wait(&call.Demand.Amounts, now), m.hostWait(call, now))
 }
 
 // chargeLimits counts the lease's request. A pool job waits for the limits in its slot, because the queue does not reserve its member.
@@ -38,6 +38,7 @@ func (l *lease) chargeLimits(c *conditions) {
 	l.charged.factor = max(float64(shares)/float64(held), 1)
 	l.member.limits.Charge(ratelimit.Requests, l.charged.factor, c.now)
 	l.member.limits.Charge(ratelimit.Tokens, l.charged.factor*l.charged.tokens, c.now)
+	l.chargeHost(l.charged.tokens, c.now)
 }
 
 // settleLimits replaces the estimate of the tokens with the response's usage. Only the first call has an effect.
@@ -52,5 +53,8 @@ func (l *lease) settleLimits(sig *pace.Signal, now time.Time) {
 		used = u.Input + u.Output
 	}
 	l.member.limits.Charge(ratelimit.Tokens, l.charged.factor*(used-l.charged.tokens), now)
+	if l.charged.factor > 0 {
+		l.chargeHost(used, now)
+	}
 	l.charged.factor = 0
 }

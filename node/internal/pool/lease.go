@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
@@ -26,6 +27,8 @@ type lease struct {
 	released bool
 	charged  limitCharge
 	holdFor  time.Duration // the pool's hold_while_down
+	// hostTicket is nil unless the member's host has limits of its own.
+	hostTicket *hostlimit.Ticket
 
 	// The following fields are set only for a route's call.
 	exchange
@@ -45,7 +48,12 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 	if m == nil {
 		return nil
 	}
-	l := &lease{registry: r, pool: p, member: m, want: want, sendAt: c.now.Add(wait)}
+	ticket, hostWait := m.sender.Take(hostRequest(want.Call), c.now)
+	if hostWait.Reason != pace.NoWait { // another sender has been faster
+		o.awaitsSlot = true
+		return nil
+	}
+	l := &lease{registry: r, pool: p, member: m, want: want, sendAt: c.now.Add(wait), hostTicket: ticket}
 	l.holdFor = c.share.HoldWhileDown
 	if o.sampled != nil {
 		o.sampled.outlier.Sent(c.now)
@@ -99,6 +107,7 @@ func (l *lease) release(s adaptive.Sample, now time.Time) {
 	l.settle(&pace.Signal{Unreachable: true}, now) // unless an outcome has settled the quota, the request was not sent
 	m := l.member
 	l.released = true
+	l.hostTicket.Done(now)
 	if l.want.Call.NeedsSlot() {
 		l.pool.inFlight--
 		m.slots.inFlight--
@@ -120,7 +129,10 @@ func (l *lease) release(s adaptive.Sample, now time.Time) {
 
 // Cancel implements placement.Reservation.
 func (l *lease) Cancel() {
-	l.registry.update(l.want.Pool, func(_ *pool, now time.Time) { l.release(adaptive.Sample{}, now) })
+	l.registry.update(l.want.Pool, func(_ *pool, now time.Time) {
+		l.hostTicket.Cancel(now)
+		l.release(adaptive.Sample{}, now)
+	})
 }
 
 // lastResort reports whether every other member that may serve the request is down or has turned it away.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/issuers"
@@ -49,6 +50,9 @@ type member struct {
 	loaded  residency.Server
 	server  serverState
 	calls   int64 // the calls of routes that got a status below 400
+
+	hostLimiter *hostlimit.Limiter // nil for a region
+	sender      *hostlimit.Sender  // likewise
 
 	outlier     outlier.Backend
 	tooSlow     bool // its latest outlier sample had no response within bearableTime

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
 )
 
 // Fetch reads a path from one other node of the cluster.
@@ -37,8 +38,12 @@ func (r *Registry) adopt(from apiwire.Pool) {
 			allowed = append(allowed, m)
 		}
 	}
+	limiters := make([]*hostlimit.Limiter, len(allowed))
+	for i, m := range allowed {
+		limiters[i] = r.limiterAt(m.Address)
+	}
 	r.update(from.ID, func(p *pool, now time.Time) {
-		for _, m := range allowed {
+		for i, m := range allowed {
 			if p.find(m.ID) != nil {
 				continue
 			}
@@ -46,7 +51,7 @@ func (r *Registry) adopt(from apiwire.Pool) {
 				MemberID: m.ID, Address: m.Address, CapacityRPS: m.DeclaredRPS, MaxConcurrent: m.DeclaredMaxConcurrent,
 				HeartbeatIntervalSeconds: m.HeartbeatIntervalSeconds,
 			}
-			if r.register(from.ID, p, reg, now.Add(-time.Duration(m.HeartbeatAgeMS)*time.Millisecond)) != nil {
+			if r.register(from.ID, p, reg, limiters[i], now.Add(-time.Duration(m.HeartbeatAgeMS)*time.Millisecond)) != nil {
 				return // a limit is reached, so the remaining members would be rejected too
 			}
 		}

@@ -146,7 +146,7 @@ func (r *Registry) Basis(id string) (basis congestion.Basis) {
 	}
 	for _, m := range e.members {
 		b := &m.backend
-		onlyAuto := b.Adaptive && b.RPM == 0 && b.SpillAfter == 0 && m.slots.total() == 0
+		onlyAuto := b.Adaptive && b.RPM == 0 && b.SpillAfter == 0 && m.slots.total() == 0 && m.sender.Limiter() == nil
 		learned := m.limit > 0 || now.Before(m.pausedUntil) || now.Sub(m.quotas.reportedAt) < quotaIdle
 		if !onlyAuto || learned {
 			return congestion.OtherLimit

@@ -125,7 +125,7 @@ func (r *Registry) DrainTime(call *placement.Call, d quota.Demand, ahead float64
 	members, least := e.candidates(call, now), never
 	for _, m := range members {
 		part := float64(int(ahead) / len(members))
-		drain := m.limits.DrainTime(&d.Amounts, part, now)
+		drain := max(m.limits.DrainTime(&d.Amounts, part, now), m.hostDrainTime(part, now))
 		if q := m.quotas.find(call, now); q != nil {
 			drain = max(drain, q.DrainTime(&d, part, quota.Ramp{}, now))
 		}

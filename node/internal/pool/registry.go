@@ -17,6 +17,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pauses"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
@@ -43,6 +44,8 @@ type Config struct {
 	CheckHost func(host string) error
 	// Share returns this node's part of the capacity of each member of a pool.
 	Share func(pool string) targets.PoolShare
+	// HostLimits has the limits of the members' hosts. It may be nil.
+	HostLimits *hostlimit.Set
 	// HintTTL is how long a rate from a member's response applies.
 	HintTTL time.Duration
 	// Changed is called with a pool's target name after the result of Capacity has changed.
@@ -168,7 +171,8 @@ func (r *Registry) Register(id string, reg apiwire.Registration) (err error) {
 	if err := r.checkAddress(reg.Address); err != nil {
 		return err
 	}
-	r.update(id, func(p *pool, now time.Time) { err = r.register(id, p, reg, now) })
+	limiter := r.limiterAt(reg.Address)
+	r.update(id, func(p *pool, now time.Time) { err = r.register(id, p, reg, limiter, now) })
 	return err
 }
 
@@ -184,7 +188,7 @@ func (r *Registry) checkAddress(address string) error {
 }
 
 // register applies a heartbeat that was received at the given time. The caller holds r.mu.
-func (r *Registry) register(id string, p *pool, reg apiwire.Registration, at time.Time) error {
+func (r *Registry) register(id string, p *pool, reg apiwire.Registration, limiter *hostlimit.Limiter, at time.Time) error {
 	m := p.find(reg.MemberID)
 	switch {
 	case m != nil && m.static:
@@ -205,6 +209,7 @@ func (r *Registry) register(id string, p *pool, reg apiwire.Registration, at tim
 	}
 	m.address, m.capacity, m.lastHeartbeat = reg.Address, reg.CapacityRPS, at
 	m.slots.declared = reg.MaxConcurrent
+	r.followHost(id, p, m, limiter)
 	m.interval = time.Duration(reg.HeartbeatIntervalSeconds * float64(time.Second))
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/issuers"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/refusals"
 	"github.com/aquifer-fleet/aquifer/node/internal/pool/outlier"
@@ -47,14 +48,18 @@ func (r *Registry) setBackends(id string, route *routing.Route) {
 		backends = r.expand(route)
 	}
 	listed := make(map[string]bool, len(backends))
-	for _, b := range backends {
+	limiters := make([]*hostlimit.Limiter, len(backends))
+	for i, b := range backends {
 		listed[b.Name] = true
+		if b.Region == "" { // a region applies its own limits
+			limiters[i] = r.limiterAt(b.URL)
+		}
 	}
 	r.update(id, func(p *pool, now time.Time) {
 		unlisted := func(m *member) bool { return m.static && !listed[m.id] }
 		p.removed = append(p.removed, filter(p.members, unlisted)...)
 		p.members = slices.DeleteFunc(p.members, unlisted)
-		for _, b := range backends {
+		for i, b := range backends {
 			m := p.find(b.Name)
 			if m == nil {
 				m = &member{id: b.Name, reputation: newReputation()}
@@ -62,6 +67,7 @@ func (r *Registry) setBackends(id string, route *routing.Route) {
 			}
 			m.configure(b)
 			m.limits.Set(b.RPM, b.TPM, now)
+			r.followHost(id, p, m, limiters[i])
 			r.applyPause(id, m)
 			if b.Region != "" {
 				m.configureRegion(route)

@@ -138,6 +138,7 @@ func (t *target) refundSlot(turn *Turn, now time.Time) {
 	}
 	t.markReleased(turn, now)
 	t.pace.Undo(turn.slot, now)
+	turn.place.ticket.Cancel(now)
 	turn.cacheUse.end(now)
 	if turn.place.plain != nil {
 		t.endPlain(turn, nil, now)

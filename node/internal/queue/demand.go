@@ -3,11 +3,12 @@ package queue
 import (
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // Demand describes the use of a host's configured limits. The host's http and https targets each have a limiter, so every field
-// is the maximum over those targets.
+// is the maximum over those targets and over the limiter of the whole host.
 type Demand struct {
 	Waiting  bool      // a job waits for the rate, the concurrency limit or the cost budget
 	InFlight int       // concurrency slots in use
@@ -22,23 +23,30 @@ func (q *Queue) Demand(host string) Demand {
 	q.eachAt(host, func(t *target) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		b := t.pace.Budget()
-		d.Waiting = d.Waiting || t.waitsForLimits()
-		d.InFlight, d.Excess = max(d.InFlight, b.InFlight()), max(d.Excess, b.Excess())
-		d.Started = max(d.Started, b.Started())
-		if b.LastUsed().After(d.LastUsed) {
-			d.LastUsed = b.LastUsed()
-		}
+		d.add(t.pace.Budget(), t.waitsForLimits())
 	})
+	if limiter := q.cfg.HostLimits.Find(host); limiter != nil {
+		usage := limiter.Usage()
+		d.add(&usage.Budget, usage.Waiting)
+	}
 	return d
 }
 
-// WaitingHosts returns the host of each target whose Demand is Waiting.
-func (q *Queue) WaitingHosts() []string {
-	if q.counts.waiting.Load() == 0 {
-		return nil
+func (d *Demand) add(b *pace.Budget, waiting bool) {
+	d.Waiting = d.Waiting || waiting
+	d.InFlight, d.Excess = max(d.InFlight, b.InFlight()), max(d.Excess, b.Excess())
+	d.Started = max(d.Started, b.Started())
+	if b.LastUsed().After(d.LastUsed) {
+		d.LastUsed = b.LastUsed()
 	}
-	var hosts []string
+}
+
+// WaitingHosts returns the hosts whose Demand is Waiting. It may list a host twice.
+func (q *Queue) WaitingHosts() []string {
+	hosts := q.cfg.HostLimits.WaitingHosts()
+	if q.counts.waiting.Load() == 0 {
+		return hosts
+	}
 	q.each(func(t *target) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -52,6 +60,7 @@ func (q *Queue) WaitingHosts() []string {
 // Rebalance reloads the settings of one host after this node's share of its limits has changed. The new rates apply from now
 // on, and not to the time since the last request.
 func (q *Queue) Rebalance(host string) {
+	q.cfg.HostLimits.Reconfigure(host)
 	q.eachAt(host, func(t *target) {
 		t.mu.Lock()
 		t.pace.Advance(time.Now())

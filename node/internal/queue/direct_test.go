@@ -26,7 +26,7 @@ func (h blockingRunner) Run(_ context.Context, t *Turn) Verdict {
 // direct starts a direct attempt and reports whether one was allowed.
 func (r *fixture) direct(l job.Lane, run Runner) (job.Entry, bool) {
 	r.ids++
-	p, _ := r.Direct(l, id(r.ids))
+	p, _, _ := r.Direct(l, id(r.ids), nil)
 	if p == nil {
 		return job.Entry{}, false
 	}
@@ -64,10 +64,10 @@ func TestDirectAttemptsIgnoreConfiguredLimits(t *testing.T) {
 		if len(queued) != 0 {
 			t.Error("a job was sent while all slots were taken")
 		}
-		if p, _ := r.Direct(laneOf("api", 2), id(100)); p != nil {
+		if p, _, _ := r.Direct(laneOf("api", 2), id(100), nil); p != nil {
 			t.Error("a direct attempt bypassed a queued job")
 		}
-		if p, _ := r.Direct(laneOf("other", 2), id(101)); p == nil {
+		if p, _, _ := r.Direct(laneOf("other", 2), id(101), nil); p == nil {
 			t.Error("the queue of another target mattered")
 		}
 		for range 3 {
@@ -131,7 +131,7 @@ func TestDirectAttemptsFreeTheirSlots(t *testing.T) {
 		stop := r.start(t)
 		synctest.Wait()
 		l := laneOf("api", 1)
-		p, _ := r.Direct(l, id(1))
+		p, _, _ := r.Direct(l, id(1), nil)
 		p.Cancel()
 		p.Cancel()
 		if p.Start(job.Entry{}, nil, nil) {
@@ -147,12 +147,12 @@ func TestDirectAttemptsFreeTheirSlots(t *testing.T) {
 		if s := r.Stats(); s.Backlog != 1 || s.InFlight != 0 {
 			t.Errorf("with one that waits for its retry there is %+v", s)
 		}
-		if p, _ := r.Direct(l, id(50)); p != nil {
+		if p, _, _ := r.Direct(l, id(50), nil); p != nil {
 			t.Error("a direct attempt bypassed a job that is scheduled for a retry")
 		}
 		r.Resume(l, e.ID).Push(r.disk.insert(l, e.ID), nil)
 		r.idle(t)
-		late, _ := r.Direct(l, id(60))
+		late, _, _ := r.Direct(l, id(60), nil)
 		stop()
 		e = r.disk.insert(l, id(60))
 		if late.Start(e, nil, newHeld()) {

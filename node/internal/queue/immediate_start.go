@@ -20,6 +20,9 @@ func (p *Place) Expect() bool {
 	if rules := t.delivery.Load(); rules.HasMaxRetries && rules.MaxRetries == 0 { // a crash would use up the unsent job's only attempt
 		return false
 	}
+	if limiter := t.sender.Limiter(); limiter != nil && !limiter.HasRoom(time.Now()) {
+		return false
+	}
 	if t.q.run.Load() != nil && t.pace.Room(p.tenantQueue.flow(), time.Now()) > t.expected {
 		p.expectsStart = true
 		t.expected++
@@ -51,7 +54,8 @@ func (p *Place) Start(e job.Entry, held *job.Snapshot, r Runner) bool {
 		return false
 	}
 	p.reroutable = held != nil && held.Job.Reroutable
-	slot, ok := t.acquireNow(p, time.Now())
+	now := time.Now()
+	slot, ok := t.acquireNow(p, now)
 	if !ok {
 		return false
 	}
@@ -59,6 +63,7 @@ func (p *Place) Start(e job.Entry, held *job.Snapshot, r Runner) bool {
 	if p.direct {
 		turn.runner = r
 	}
+	p.ticket.SetCost(slot.Cost(), now)
 	t.clearExpected(p)
 	p.order = e.Order
 	t.q.tenants.recordJob(p.tenantQueue.countedAs(), p.id, held)
@@ -75,7 +80,11 @@ func (t *target) acquireNow(p *Place, now time.Time) (slot pace.Slot[*tenantQueu
 	if p.direct {
 		return slot, t.directEnabled(now, p.reroutable) && t.pace.Budget().DepartDirect(now)
 	}
-	if !p.first() {
+	if !p.first() || (t.sender.Limiter() != nil && t.pace.Room(p.tenantQueue.flow(), now) == 0) {
+		return slot, false
+	}
+	ticket, hostAllows := t.takeTicket(p.tenantQueue, now)
+	if !hostAllows {
 		return slot, false
 	}
 	if !t.metered.Load() {
@@ -83,12 +92,15 @@ func (t *target) acquireNow(p *Place, now time.Time) (slot pace.Slot[*tenantQueu
 	} else if p.price != nil && t.userAllows(p, now) && t.holdTime(p, now) == 0 && t.hasTurn(p, now) {
 		slot, ok = t.pace.StartMeteredAtOnce(p.tenantQueue.flow(), p.price, now)
 	}
-	if ok {
-		t.chargeUser(p, now)
-		t.q.counts.started()
-		t.q.counts.metrics.wait.Observe(0)
+	if !ok {
+		ticket.Cancel(now)
+		return slot, false
 	}
-	return slot, ok
+	p.ticket = ticket
+	t.chargeUser(p, now)
+	t.q.counts.started()
+	t.q.counts.metrics.wait.Observe(0)
+	return slot, true
 }
 
 // clearExpected undoes the bookkeeping of Expect, once the job has started or is known not to start immediately.

@@ -129,7 +129,9 @@ func (t *target) markReleased(turn *Turn, now time.Time) {
 func (t *target) returnSlot(turn *Turn, s pace.Signal, now time.Time) (opened pace.BreakerKind) {
 	if turn.Metered() {
 		t.pace.Settle(turn.slot, s, now)
+		turn.place.ticket.SetCost(turn.slot.Cost(), now)
 	}
+	turn.place.ticket.Done(now)
 	if turn.place.direct {
 		return t.pace.DoneDirect(turn.place.tenantQueue.flow(), s, now)
 	}

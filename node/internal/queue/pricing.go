@@ -109,7 +109,7 @@ func (l *tenantQueue) likelyPrice(id job.ID) *pace.Price {
 }
 
 // dispatchMetered issues a permit to the first job in l if its price allows. f is the flow that is due for a dispatch. It returns
-// false if the cost budget delays all jobs, and the timer is then armed.
+// false if the cost budget or the host's limits delay all jobs. The target is then scheduled again later.
 func (t *target) dispatchMetered(r *run, f *pace.Flow[*tenantQueue], l *tenantQueue, now time.Time) bool {
 	if own := f.Lane.firstInBranch(); l != own && t.mustWait(l.next(), now) {
 		l = own // which may have another model or route, or may spill
@@ -137,12 +137,19 @@ func (t *target) dispatchMetered(r *run, f *pace.Flow[*tenantQueue], l *tenantQu
 		t.awaitTurn(f, l, now)
 		return true
 	}
+	ticket, ok := t.takeTicket(l, now)
+	if !ok {
+		return false
+	}
 	f.SetBacklog(f.Lane.flowBacklog() - f.InFlight())
 	slot, wait, ok := t.pace.StartMetered(price, f.Lane.hasMore(l), now)
 	if ok {
-		t.dispatch(r, l, slot, now)
+		t.dispatch(r, l, slot, ticket, now)
 		t.firstJobLeft(l)
-	} else if hold := first.placement().TakeHold(); hold > 0 {
+		return true
+	}
+	ticket.Cancel(now)
+	if hold := first.placement().TakeHold(); hold > 0 {
 		t.hold(l, hold, now)
 	} else {
 		t.keepUserTurn(first, now)

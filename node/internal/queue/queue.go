@@ -18,6 +18,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/hold"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/knownhosts"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/userlimit"
@@ -39,6 +40,9 @@ type Config struct {
 	// Settings returns the limits for a host. The queue calls it when it first sees a target and during Reconfigure. Locks are
 	// held, so Settings must not call the queue.
 	Settings func(host string) pace.Settings
+	// HostLimits, unless nil, enforces the limits in pace.Settings.HostWide together with the hosts' other senders. The queue
+	// reconfigures it.
+	HostLimits *hostlimit.Set
 	// Paused reports whether sending to a host is paused. The queue calls it together with Settings. If it is nil, no host is
 	// paused.
 	Paused func(host string) bool
@@ -172,6 +176,7 @@ func (q *Queue) Started() <-chan struct{} { return q.started }
 // Reconfigure reloads the settings of every target. It resets a target's per-tenant throttles if the settings changed in
 // anything but Parts, or if renew returns true for the host. renew may be nil.
 func (q *Queue) Reconfigure(renew func(host string) bool) {
+	q.cfg.HostLimits.ReconfigureAll()
 	q.each(func(t *target) { t.configure(renew != nil && renew(t.host)) })
 }
 

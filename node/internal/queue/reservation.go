@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/promptcache"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -25,7 +26,9 @@ type Place struct {
 	sibling *Place
 	permits chan<- *Turn // those of a Guest; nil for a job
 	turn    *Turn        // set while the job holds a slot
-	state   placeState
+	// ticket is nil unless the job holds a slot, and its host has limits of its own.
+	ticket *hostlimit.Ticket
+	state  placeState
 	// retry marks a job that has had a permit, or whose client has come back for it. It must not change in the window.
 	retry bool
 	// resumed marks a retry, which is already counted in the backlog.

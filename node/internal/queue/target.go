@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/delivery"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -29,6 +30,7 @@ type target struct {
 	mu           sync.Mutex
 	pace         *pace.Target[*tenantQueue]
 	settings     pace.Settings           // the settings that pace uses
+	sender       *hostlimit.Sender       // nil until the host has limits of its own
 	paused       bool                    // no job may start
 	tenantQueues map[uint64]*tenantQueue // each tenant's oldest queue, by job.QueueName.Owner
 	present      map[job.ID]*Place
@@ -53,6 +55,8 @@ type target struct {
 
 	attempts  attemptTimes
 	outOfTime bool // see isOutOfTime
+
+	loggedHeldJobs bool
 
 	refills []*tenantQueue // tenant queues to refill from the store
 	reading bool           // a reader is running
@@ -158,13 +162,18 @@ func (t *target) schedule(now time.Time) {
 			if wait.Reason == pace.WaitConcurrency && t.q.cfg.Line == job.Deliveries && t.active > 1 {
 				t.checkHung(now)
 			}
+			t.logHeldJobs()
 			return
 		}
 		switch l := t.choose(f.Lane, now); {
 		case l == nil: // withdrawn, or not read yet
 			t.pace.Skip(now)
 		case !t.metered.Load():
-			t.dispatch(r, l, t.pace.Start(1, f.Lane.hasMore(l), now), now)
+			ticket, ok := t.takeTicket(l, now)
+			if !ok {
+				return
+			}
+			t.dispatch(r, l, t.pace.Start(1, f.Lane.hasMore(l), now), ticket, now)
 		case !t.dispatchMetered(r, f, l, now):
 			return
 		}
@@ -172,8 +181,10 @@ func (t *target) schedule(now time.Time) {
 }
 
 // dispatch issues a permit to the first job in a tenant queue. slot may have been started for a sibling of the queue's flow.
-func (t *target) dispatch(r *run, l *tenantQueue, slot pace.Slot[*tenantQueue], now time.Time) {
+func (t *target) dispatch(r *run, l *tenantQueue, slot pace.Slot[*tenantQueue], ticket *hostlimit.Ticket, now time.Time) {
 	p := l.next()
+	p.ticket = ticket
+	ticket.SetCost(slot.Cost(), now)
 	l.remove(p)
 	l.countPass()
 	p.heldTicks = uint16(min(p.prompt.HeldFor(now)/holdTick, math.MaxUint16))
@@ -254,6 +265,7 @@ func (t *target) configure(renew bool) {
 		t.pace.ClearSlowDowns()
 	}
 	t.settings, t.paused, t.outage.Default = s, paused, t.q.defaultHold(t.host)
+	t.followHostLimit()
 	t.outageChanged(time.Now())
 	t.metered.Store(s.Metering.Enabled())
 	t.adaptive.Store(s.Adaptive)

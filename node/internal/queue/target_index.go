@@ -76,6 +76,7 @@ func (q *Queue) addTarget(name string) *target {
 	}
 	t.outage.Default = q.defaultHold(host)
 	t.reloadDelivery(t.idleSince)
+	t.followHostLimit()
 	t.metered.Store(settings.Metering.Enabled())
 	t.adaptive.Store(settings.Adaptive)
 	q.targets[name] = t

@@ -115,7 +115,7 @@ func TestUserIsResolvedFromStoredDirectJob(t *testing.T) {
 		stop := q.start(t)
 		ada := laneOf("x", 1)
 		synctest.Wait()
-		p, _ := q.Direct(ada, id(1))
+		p, _, _ := q.Direct(ada, id(1), nil)
 		if got := q.Unnamed(10)[ada.Tenant]; !got.IsZero() {
 			t.Errorf("job %s is offered for the user lookup but is not stored", got)
 		}

@@ -111,6 +111,7 @@ func (t *target) queueFor(tenant job.Tenant) *tenantQueue {
 	l.ownFlow.Lane, l.ownFlow.Background = l, tenant.Name().HoldsBatchLines()
 	l.ownFlow.Slotless = tenant.Name().Slotless()
 	l.holdsCalls = tenant.InMemory() || callclass.ClientWaits(callclass.OfBranch(tenant.Name().Branch))
+	l.ownFlow.PlainJobs = tenant.Name().Branch == 0 && !l.holdsCalls && !l.shared() // a shared queue has calls too
 	owner := tenant.Name().Owner
 	if first := t.tenantQueues[owner]; first != nil {
 		l.joinGroup(first)

@@ -68,7 +68,9 @@ func (f *File) setLimits(d document) {
 	f.Webhooks = targets.Targets{Default: receiver(block{}), Hosts: map[string]targets.Target{}}
 	for _, e := range d.entries() {
 		host, _ := hostPattern(e.key)
-		f.Targets.Hosts[host] = limits(e.block)
+		t, own := limits(e.block), e.block.applyTo(targets.Target{}).Written
+		t.HostWide = pace.HostWide(own)
+		f.Targets.Hosts[host] = t
 		f.Webhooks.Hosts[host] = receiver(e.block)
 	}
 	if len(d.Pools) > 0 {

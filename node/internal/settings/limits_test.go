@@ -37,6 +37,7 @@ webhooks: {max_concurrent: 8}
 		"elsewhere.test:1": {RPS: 3, MaxConcurrent: 1, Timeout: 7 * time.Second},
 	} {
 		want.Written = targets.Written{RPS: true, MaxConcurrent: want.MaxConcurrent > 1}
+		want.HostWide.RPS, want.HostWide.MaxConcurrent = want.RPS != 3, want.MaxConcurrent > 1 // not those of the defaults
 		if got := c.Targets.For(host); got != want {
 			t.Errorf("target %s: got %+v, want %+v", host, got, want)
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/provider/catalog"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -33,9 +34,6 @@ func (f *File) setRouteLimits(d document, r *Report) {
 	byHost := make(map[string][]hostEntry)
 	for name, route := range sorted(f.RouteTable()) {
 		host, e := routeHost(route), hostEntry{"routes", name, d.Routes[name].block}
-		if own, ok := targets.MatchHost(upstreams, job.Lane{Target: job.TargetOf(f.Routes[name].URL)}.Host()); ok && f.Routes[name].NeedsPool() {
-			r.Warnf(own.path(), "these limits do not apply to a route whose url is a pool of one backend; set them in %s", e.path())
-		}
 		if route.Backends != nil {
 			e.block.MaxConcurrent = nil // it limits each backend, and not their pool
 			f.listBackends(route)
@@ -58,6 +56,9 @@ func (f *File) setRouteLimits(d document, r *Report) {
 			continue
 		}
 		t := l.applyTo(f.Targets.For(host))
+		if _, isProvider := catalog.AtHost(targets.WithoutPort(host)); !isProvider { // a provider's limits are far above the defaults
+			t.Jobs = l.jobLimits(t)
+		}
 		f.Targets.Hosts[host] = t
 		for _, e := range entries {
 			l.warnInherited(t, e.path(), r)
@@ -151,6 +152,18 @@ func (l routeLimits) applyTo(t targets.Target) targets.Target {
 		t.Metering.StartRPS = maxRPS // imposes no ramp, but makes the queue inspect the calls, so that they share the slots by time
 	}
 	return t
+}
+
+// jobLimits returns the defaults that the host would have if the route's entry stood under upstreams, and that t has raised.
+func (l routeLimits) jobLimits(t targets.Target) (kept pace.JobLimits) {
+	set := l.route.or(l.upstream).or(l.defaults)
+	if set.RPS == nil && !t.Adaptive && t.RPS > defaultRPS {
+		kept.RPS = defaultRPS
+	}
+	if set.MaxConcurrent == nil && t.MaxConcurrent > defaultMaxConcurrent {
+		kept.MaxConcurrent = defaultMaxConcurrent
+	}
+	return kept
 }
 
 // warnInherited warns of the limits of t that are stricter than a route's defaults although nobody wrote them for this host.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -231,7 +232,7 @@ func (f File) printRoutes(b *strings.Builder) {
 	}
 }
 
-// LogRoutes logs the effective limits of each route.
+// LogRoutes logs the effective limits of each route, and what the limits of hosts cover beside their jobs.
 func (f File) LogRoutes(log *slog.Logger) {
 	for name, r := range sorted(f.RouteTable()) {
 		to := slog.String("url", r.URL)
@@ -240,7 +241,30 @@ func (f File) LogRoutes(log *slog.Logger) {
 		}
 		log.Info("route", slog.String("name", name), to, slog.String("max_wait", r.MaxWait.String()), slog.Int64("max_body", r.MaxBodyBytes),
 			slog.String("limits", formatTarget(f.Targets.For(routeHost(r)))))
+		for _, host := range f.limitedHosts(r) {
+			log.Info("the limits of a host also cover this route", "name", name, "host", host)
+		}
 	}
+	hosts := 0
+	for _, t := range f.Targets.Hosts {
+		if t.HostWide != (pace.HostWide{}) {
+			hosts++
+		}
+	}
+	if hosts > 0 {
+		log.Info("the limits under upstreams also cover POST /proxy", "hosts", hosts)
+	}
+}
+
+// limitedHosts returns the hosts of a route's backends that have limits of their own.
+func (f File) limitedHosts(r *routing.Route) (hosts []string) {
+	for _, b := range r.Backends {
+		host := job.Lane{Target: job.TargetOf(b.URL)}.Host()
+		if f.Targets.For(host).HostWide != (pace.HostWide{}) && !slices.Contains(hosts, host) {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
 }
 
 // formatBackends returns the keys that say where a route leads.

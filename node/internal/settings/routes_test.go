@@ -56,6 +56,13 @@ func TestRouteDefaultsYieldToTheFile(t *testing.T) {
 	}
 }
 
+func TestJobsForAKnownProviderHaveThePaceOfItsRoute(t *testing.T) {
+	got := configOfFile(t, "routes: {r: {url: 'https://api.openai.com/v1'}}").Targets.For("api.openai.com")
+	if got.Jobs != (pace.JobLimits{}) {
+		t.Errorf("its jobs are limited to %+v", got.Jobs)
+	}
+}
+
 func TestRouteLearnsAndRampsUnlessTheFileSaysOtherwise(t *testing.T) {
 	for file, want := range map[string]node.Target{
 		``:                                   {RPS: 10_000, MaxConcurrent: 4096, Metering: pace.Metering{LearnLimits: true, StartRPS: 10}},
@@ -67,6 +74,10 @@ func TestRouteLearnsAndRampsUnlessTheFileSaysOtherwise(t *testing.T) {
 		got := configOfFile(t, "routes: {r: {url: 'https://api.example/v1'}}\n"+file).Targets.For("api.example")
 		want.Written.RPS = want.RPS == 5
 		want.Written.MaxConcurrent = want.MaxConcurrent == 7
+		want.HostWide.RPS = want.Written.RPS
+		if want.RPS == 10_000 {
+			want.Jobs = pace.JobLimits{RPS: 2, MaxConcurrent: 1}
+		}
 		if got.Timeout = 0; got != want {
 			t.Errorf("%s: got %+v, want %+v", file, got, want)
 		}

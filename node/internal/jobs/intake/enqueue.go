@@ -18,8 +18,9 @@ func (in *Intake) reserve(s Submission, j *job.Job) (*queue.Place, Load, error) 
 	if err := in.Admission.AdmitUser(s.Request); err != nil {
 		return nil, Load{}, err
 	}
-	if place := in.reserveDirect(s, j); place != nil {
-		return place, Load{}, nil
+	direct, err := in.reserveDirect(s, j)
+	if direct != nil || (err != nil && s.AwaitsHost) {
+		return direct, Load{}, err
 	}
 	if s.DirectOnly || s.Reroute != nil && s.Reroute() {
 		return nil, Load{}, ErrNotDirect
@@ -30,7 +31,6 @@ func (in *Intake) reserve(s Submission, j *job.Job) (*queue.Place, Load, error) 
 	if j.Request.BatchLine != nil { // its batch limits how many lines are queued
 		return place, load, nil
 	}
-	var err error
 	if load.Pressure, err = in.Admission.AdmitJoined(joined); err != nil {
 		load = load.without()
 	}
@@ -38,20 +38,20 @@ func (in *Intake) reserve(s Submission, j *job.Job) (*queue.Place, Load, error) 
 }
 
 // reserveDirect reserves a direct attempt. It returns nil if none was requested or none is available.
-func (in *Intake) reserveDirect(s Submission, j *job.Job) *queue.Place {
+func (in *Intake) reserveDirect(s Submission, j *job.Job) (*queue.Place, error) {
 	if s.Direct == nil {
-		return nil
+		return nil, nil
 	}
-	place, load := in.Calls.Direct(j.Lane(), j.ID)
+	place, load, err := in.Calls.Direct(j.Lane(), j.ID, s.HostTicket)
 	if place == nil {
-		return nil
+		return nil, err
 	}
 	if !in.Admission.AdmitDirect(load) {
 		place.Cancel()
-		return nil
+		return nil, nil
 	}
 	j.Direct, j.DirectOnly, j.Reroutable = true, s.DirectOnly, s.Reroutable
-	return place
+	return place, nil
 }
 
 // ErrNotDirect is returned for a DirectOnly submission that cannot get a direct attempt now. The job is not stored, or is

@@ -17,6 +17,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -37,8 +38,8 @@ type Calls interface {
 	// Join reserves a queue position for a job that is about to be stored, and returns the load including that job.
 	Join(lane job.Lane, id job.ID) (*queue.Place, queue.Load)
 	// Direct reserves a direct attempt and returns the load including it. The reservation is nil if no direct attempt is
-	// possible now.
-	Direct(lane job.Lane, id job.ID) (*queue.Place, queue.Load)
+	// possible now. The only error is queue.ErrHostBusy.
+	Direct(lane job.Lane, id job.ID, awaited *hostlimit.Ticket) (*queue.Place, queue.Load, error)
 }
 
 // Deliveries is the queue of pending webhook deliveries. *queue.Queue implements it.

@@ -30,6 +30,9 @@ func (t *Target[T]) PricedETA(f *Flow[T], p *Price, ahead, others int, now time.
 			w = m
 		}
 	}
+	if j := t.jobETA(f, mine, float64(max(others, 0)), now); j.For > w.For {
+		w = j
+	}
 	if f.limit > 0 {
 		if d := ratemath.Seconds((mine + float64(f.inFlight)) / float64(f.limit) * time.Duration(f.latency).Seconds()); d > w.For {
 			w = Wait{d, WaitConcurrency}

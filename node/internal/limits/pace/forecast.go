@@ -70,11 +70,15 @@ func (t *Target[T]) Forecast(waiting int, flows iter.Seq2[*Flow[T], int], now ti
 	}
 	common, m := t.budgetBottleneck(float64(waiting), now), t.metering()
 	var slowdown Bottleneck
-	var cost float64
+	var cost, plainJobs float64
 	backlogs := map[[16]byte]*keyBacklog{}
 	for f, jobs := range flows {
 		own := f.slowdown(float64(jobs), now)
 		own.consider(t.backgroundBottleneck(f, float64(jobs)))
+		if f.PlainJobs {
+			plainJobs += float64(jobs)
+			own.consider(t.jobBottleneck(plainJobs, now))
+		}
 		slowdown.consider(own)
 		if !m.Enabled() {
 			continue

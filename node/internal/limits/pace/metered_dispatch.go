@@ -63,8 +63,10 @@ func (t *Target[T]) addMeter() {
 func (t *Target[T]) metering() *Metering { return &t.budget.settings.Metering }
 
 // costRate returns the cost budget per second without the lent part, or 0 if there is no budget.
-func (t *Target[T]) costRate() float64 {
-	return t.metering().CostPerMinute / 60 * (1 - t.budget.lent.cost)
+func (t *Target[T]) costRate() float64 { return t.budget.costRate() }
+
+func (b *Budget) costRate() float64 {
+	return b.settings.Metering.CostPerMinute / 60 * (1 - b.lent.cost)
 }
 
 // meterIsBusy reports whether a new job of any flow may have to wait for the cost budget or for its API key.
@@ -174,6 +176,14 @@ func (s Slot[T]) demand() *quota.Demand {
 
 // Metered reports whether the dispatch was started with a Price.
 func (s Slot[T]) Metered() bool { return s.charge != nil }
+
+// Cost returns what the dispatch is charged to a cost budget. After Settle, that is its real cost.
+func (s Slot[T]) Cost() float64 {
+	if s.charge == nil {
+		return 1
+	}
+	return s.charge.cost
+}
 
 // DepartCost is to the cost budget what Budget.Depart is to the rate limit. If it returns false, the caller must call Undo.
 func (t *Target[T]) DepartCost(s Slot[T], now time.Time) bool {

@@ -16,6 +16,10 @@ type Settings struct {
 	MaxConcurrent int     // limit on dispatches in flight
 	Parts         Parts   // how many nodes share RPS, MaxConcurrent and the cost budget
 
+	// HostWide names the limits that the caller also enforces with a HostBudget.
+	HostWide HostWide
+	// Jobs has further limits for the flows with PlainJobs.
+	Jobs JobLimits
 	// Adaptive lowers the concurrency limit to the least that keeps the target at full throughput. MaxConcurrent is the maximum.
 	Adaptive bool
 	// AdaptiveBackground is like Adaptive, but limits only the flows with Background, and only until the target reports a quota.

@@ -60,7 +60,7 @@ func (t *Target[T]) CanLend(f *Flow[T], p, own *Price, now time.Time) bool {
 	if lender := t.share.Next(); f.Slotless || lender != nil && lender.Slotless {
 		return false
 	}
-	if f.wait(now).For > 0 || t.backgroundFull(f) {
+	if f.wait(now).For > 0 || t.backgroundFull(f) || t.jobsFull(f, now) {
 		return false
 	}
 	return !t.metering().Enabled() || p == nil || own != nil && p.Key == own.Key || t.KeyAllows(p, now)
@@ -80,6 +80,8 @@ func (t *Target[T]) Lend(s Slot[T], f *Flow[T], now time.Time) Slot[T] {
 		s.trial.end(&Signal{}, now)
 		s.trial = t.budget.startTrial(f.Background, s.demand(), now)
 	}
+	t.countJob(s.flow, -1, now)
+	t.countJob(f, 1, now)
 	s.flow = f
 	t.beginFlow(f, now)
 	f.throttle.take(now)

@@ -29,6 +29,7 @@ type Target[T any] struct {
 	scarceUntil int // the value of done until which slots count as scarce
 	slotless    int // dispatches in flight that the budget does not count
 	extra       extraSlot
+	jobs        jobState
 
 	known        knownTenants
 	patience     patience.Estimate // of the newcomers
@@ -87,6 +88,7 @@ func (t *Target[T]) Add(f *Flow[T]) {
 func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 	t.share.promoted, t.share.cutoff = false, t.newcomerCutoff(now)
 	t.fireTimers(now)
+	t.releaseJobs(now)
 	for f := t.share.Next(); f != nil; f = t.share.Next() {
 		wait, ok := t.budget.Wait(now)
 		extraIn, hasExtra := t.extra.wait(t.budget.inFlight, now)
@@ -116,12 +118,20 @@ func (t *Target[T]) Next(now time.Time) (*Flow[T], Wait) {
 		case t.backgroundFull(f), t.extra.offered && f.hasAbandoned():
 			f.Waits.Record(waitreason.Concurrency, now)
 			t.holdForSlot(f, now.Add(time.Hour))
+		case t.jobsFull(f, now):
+			t.holdJobs(f, now)
 		default:
 			return f, Wait{}
 		}
 	}
 	t.recordWait(waitreason.None, now)
-	return nil, t.nextTimer(now)
+	wait := t.nextTimer(now)
+	if t.jobs.held > 0 { // their own timers are an hour away
+		if jobs := t.jobWait(now); jobs.For > 0 && jobs.For < wait.For {
+			wait = jobs
+		}
+	}
+	return nil, wait
 }
 
 // delay takes f from the top of the fair queue until the given time.
@@ -201,6 +211,7 @@ func (t *Target[T]) start(s Slot[T], more, stays bool, now time.Time) Slot[T] {
 	f.Waits.Record(waitreason.None, now)
 	t.budget.Take(now)
 	t.countSlotless(s, 1)
+	t.countJob(f, 1, now)
 	t.beginFlow(f, now)
 	f.throttle.take(now)
 	f.inFlight++
@@ -218,7 +229,7 @@ func (t *Target[T]) Room(f *Flow[T], now time.Time) int {
 	if mustWait || full || t.meterIsBusy(now) {
 		return 0
 	}
-	return t.budget.Room(now)
+	return min(t.budget.Room(now), t.jobRoom(f, now))
 }
 
 // StartAtOnce starts a dispatch for a flow that has just received work. It returns false and changes nothing if the flow must
@@ -248,6 +259,7 @@ func (t *Target[T]) Skip(now time.Time) {
 func (t *Target[T]) Done(s Slot[T], sig Signal, now time.Time) (opened BreakerKind) {
 	s.trial.end(&sig, now)
 	t.countSlotless(s, -1)
+	t.countJob(s.flow, -1, now)
 	opened = t.learnHints(s.flow, sig, now)
 	f, took := s.flow, max(now.Sub(s.started), 1)
 	f.inFlight--
@@ -300,6 +312,7 @@ func (t *Target[T]) Undo(s Slot[T], now time.Time) {
 	}
 	s.trial.end(&Signal{}, now)
 	t.countSlotless(s, -1)
+	t.countJob(s.flow, -1, now)
 	t.budget.Done(Signal{}, now)
 	s.flow.inFlight--
 	s.flow.throttle.undo()

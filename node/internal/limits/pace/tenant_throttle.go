@@ -20,6 +20,8 @@ type Flow[T any] struct {
 	Background bool
 	// Slotless marks messages that start no work. They obey the rate limit, but use no concurrency slot. Set it before the first Add.
 	Slotless bool
+	// PlainJobs marks work to which Settings.Jobs applies. Set it before the first Add.
+	PlainJobs bool
 
 	held       bool    // the flow is in Share.held
 	waiting    bool    // the flow is in Share.waiting or Share.newcomers
@@ -56,6 +58,9 @@ func (f *Flow[T]) InFlight() int { return int(f.inFlight) }
 // OwnRate returns the rate, in dispatches per second, to which its own failures, hints or slow start limit the flow. It
 // returns 0 if only the target's rate limit applies.
 func (f *Flow[T]) OwnRate() float64 { return f.throttle.rate() }
+
+// Slowed reports whether the flow has a rate of its own or is paused.
+func (f *Flow[T]) Slowed(now time.Time) bool { return f.throttle.slowed(now) }
 
 // CoolsUntil returns the end of the pause that the target requested for this flow with Retry-After. It is zero if there is
 // none.

@@ -88,6 +88,7 @@ type Call struct {
 	StartBy  time.Time // job.Call.StartBy; zero if no client waits
 	User     string
 	Priority job.Priority
+	Cost     float64 // job.Request.Cost
 	// MayCross is set if the call may go to another region: it has not come from one, and its own route lists the pool's members.
 	MayCross bool
 	// Repeatable is set if the call may run twice: its method is safe, it only asks a model for output, or it is a job that is retried
@@ -146,7 +147,7 @@ func NewCall(pools Pools, s *job.Snapshot, model string, limitKey job.Tenant) *C
 	r := &s.Job.Request
 	c := &Call{
 		ID: s.Job.ID, Pool: r.PoolID, Model: model, LimitKey: limitKey, Arrived: s.Job.ID.Time(), User: r.UserID, Priority: r.Priority,
-		MayCross: MayCross(r), Plain: r.Call.IsPlain(), Web: r.Web, History: HistoryOf(&s.State), pools: pools,
+		MayCross: MayCross(r), Plain: r.Call.IsPlain(), Web: r.Web, History: HistoryOf(&s.State), pools: pools, Cost: r.Cost,
 	}
 	if !c.Plain {
 		c.Endpoint = modelapi.Endpoint(r.URL)

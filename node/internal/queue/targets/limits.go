@@ -34,6 +34,11 @@ type Target struct {
 	PerNode  bool // shared: false, so no limit is a total
 	Regional bool // shared: region, so each region has the totals
 
+	// HostWide names the limits that the host's own entry sets. They also cover POST /proxy and the backends of pools.
+	HostWide pace.HostWide
+	// Jobs has the default limits that a route has raised, and that plain jobs keep.
+	Jobs pace.JobLimits
+
 	// These apply to jobs, but not to the calls of routes, the lines of batches or POST /proxy. A receiver takes only MaxRetries.
 	MaxRetries             int  // the retries of work that sets none, or -1 for no limit; ignored without HasMaxRetries
 	HasMaxRetries          bool // MaxRetries is set

@@ -159,12 +159,14 @@ func (p *Policy) TargetSettings(host string) pace.Settings {
 	s, o := p.settings(totalKey(host), t), p.overrides[host].At(time.Now())
 	s.Metering, s.HoldWhileDown, s.AwaitRestart = t.Metering, t.HoldWhileDown, t.AwaitRestart
 	s.Metering.CostPerMinute = cmp.Or(p.terms(totalKey(host)).CostPerMinute, t.Metering.CostPerMinute)
+	s.HostWide, s.Jobs = t.HostWide, t.Jobs
 	s.AdaptivePlain = t.AdaptivePlain && o.MaxConcurrent == 0
 	if o.RPS > 0 {
-		s.RPS, s.Parts.RPS = o.RPS, 1
+		s.RPS, s.Parts.RPS, s.Jobs.RPS = o.RPS, 1, 0
 	}
 	if o.MaxConcurrent > 0 {
 		s.MaxConcurrent, s.Parts.MaxConcurrent, s.Adaptive = o.MaxConcurrent, 1, false
+		s.Jobs.MaxConcurrent = 0
 	}
 	return p.capToPool(host, s)
 }

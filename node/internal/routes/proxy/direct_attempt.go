@@ -37,7 +37,7 @@ func (p *Proxy) Try(ctx context.Context, s intake.Submission) (Result, error) {
 	}
 	var lane job.Lane
 	s.Stored = func(j *job.Job) { c.live, lane = p.Hub.Subscribe(j.ID), j.Lane() }
-	got, err := p.Intake.Submit(ctx, s)
+	got, err := p.submit(ctx, s)
 	switch {
 	case errors.Is(err, intake.ErrNotDirect):
 		c.close()
@@ -58,6 +58,22 @@ func (p *Proxy) Try(ctx context.Context, s intake.Submission) (Result, error) {
 		return Result{}, err
 	}
 	return c.result(got, state)
+}
+
+// submit lets a direct attempt wait for the limits of its host. The wait is outside the intake, where it would keep the job's
+// idempotency key undecided.
+func (p *Proxy) submit(ctx context.Context, s intake.Submission) (intake.Receipt, error) {
+	s.AwaitsHost = !s.Redirected // its origin does not wait that long, and has a queue of its own
+	got, err := p.Intake.Submit(ctx, s)
+	if !errors.Is(err, queue.ErrHostBusy) {
+		return got, err
+	}
+	waiting, cancel := context.WithTimeout(ctx, p.HostWait)
+	defer cancel()
+	s.AwaitsHost = false
+	s.HostTicket = p.AwaitHost(waiting, job.TargetOf(s.Request.URL))
+	defer func() { s.HostTicket.Cancel(time.Now()) }()    // does nothing if the attempt has taken it
+	return p.Intake.Submit(context.WithoutCancel(ctx), s) // as in a direct attempt, a disconnect does not lose the job
 }
 
 // skipReason returns why a request got no direct attempt. Its deadline may have passed only after the job was stored.

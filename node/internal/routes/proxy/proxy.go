@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/worker"
@@ -46,6 +48,9 @@ type Config struct {
 	Room *dispatch.Room
 	// Load returns the load of a target's queue as seen from the tenant queue l.
 	Load func(l job.Lane) intake.Load
+	// AwaitHost is queue.Queue.AwaitHost, and HostWait the longest that a direct attempt waits in it.
+	AwaitHost func(ctx context.Context, target string) *hostlimit.Ticket
+	HostWait  time.Duration
 	// Rerouting reports whether a target's breaker is open with the kind that sends requests to another region. Keep is
 	// called for a Reroutable job that stays here. Both are required if a submission is Reroutable.
 	Rerouting func(target string) bool

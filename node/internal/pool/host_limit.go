@@ -1,0 +1,118 @@
+package pool
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/quota"
+	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
+	"github.com/aquifer-fleet/aquifer/node/job"
+)
+
+// This file connects the members to package hostlimit. A member whose host is at its limit has no room, so a call stays in the
+// fair queue or goes to another member.
+
+// limiterAt returns the limiter of the host in a member's URL. The caller must not hold r.mu.
+func (r *Registry) limiterAt(url string) *hostlimit.Limiter {
+	return r.cfg.HostLimits.For(job.Lane{Target: job.TargetOf(url)}.Host())
+}
+
+// followHost connects a member to a limiter, which may be nil. The members of a pool at one host take their turns together.
+// The caller holds r.mu.
+func (r *Registry) followHost(id string, p *pool, m *member, limiter *hostlimit.Limiter) {
+	if m.hostLimiter == limiter {
+		return
+	}
+	m.sender = nil
+	for _, other := range p.members {
+		if other.hostLimiter == limiter {
+			m.sender = other.sender
+		}
+	}
+	m.hostLimiter = limiter
+	if m.sender == nil && limiter != nil {
+		m.sender = limiter.NewSender(func() { r.update(id, func(p *pool, _ time.Time) { p.blocked = true }) })
+	}
+}
+
+// hostRequest describes a call to its host's limiter. call is nil for a pool job.
+func hostRequest(call *placement.Call) hostlimit.Request {
+	if call == nil {
+		return hostlimit.Request{}
+	}
+	return hostlimit.Request{ClientWaits: call.Demand.ClientWaits, Slotless: call.Slotless}
+}
+
+// hostHasRoom reports whether the limits of the member's host admit a request. If not, the pool is updated when they may.
+func (m *member) hostHasRoom(r hostlimit.Request, now time.Time) bool {
+	return m.sender.Wait(r, now).Reason == pace.NoWait
+}
+
+// hostWait returns how long the limits of the member's host delay a slotless call, which must ask again by itself.
+func (m *member) hostWait(call *placement.Call, now time.Time) time.Duration {
+	if call == nil || !call.Slotless {
+		return 0
+	}
+	return m.sender.Wait(hostRequest(call), now).For
+}
+
+// hostSlots returns the concurrency limit of the member's host for all nodes together. A pool's queue is not held to this node's
+// share, because only a request that the limiter refuses makes the node borrow more.
+func (m *member) hostSlots() int {
+	if limiter := m.sender.Limiter(); limiter != nil {
+		if slots, limited := limiter.TotalSlots(); limited {
+			return slots
+		}
+	}
+	return unlimited
+}
+
+// hostRoom returns how many more permits the queue may issue for the member, as far as its host is concerned.
+func (m *member) hostRoom() int {
+	limiter := m.sender.Limiter()
+	if limiter == nil {
+		return unlimited
+	}
+	room := max(m.hostSlots()-m.slots.inFlight, 0)
+	if m.static {
+		return room
+	}
+	return int(min(float64(room), 1+limiter.Rate()*maxSlotWait.Seconds())) // a pool job waits for the rate with its permit
+}
+
+// hostDrainTime is a lower bound of the time until a call starts that has the given number of calls ahead of it.
+func (m *member) hostDrainTime(ahead float64, now time.Time) time.Duration {
+	limiter := m.sender.Limiter()
+	if limiter == nil {
+		return 0
+	}
+	return limiter.DrainTime(ahead, now)
+}
+
+// hostBottleneck returns b, or the rate of the member's host if that delays the given number of calls longer.
+func (m *member) hostBottleneck(b quota.Bottleneck, calls float64, now time.Time) quota.Bottleneck {
+	drain := m.hostDrainTime(calls-1, now)
+	if drain <= b.Drain {
+		return b
+	}
+	rps := m.hostLimiter.Rate()
+	view := quota.View{Unit: "requests", Source: "rps of the host", Limit: rps, ResetAt: now.Add(m.hostDrainTime(0, now))}
+	return quota.Bottleneck{Cause: quota.ByReportedLimit, RPS: rps, Drain: drain, Limit: view}
+}
+
+// chargeHost sets the request's cost at its host. tokens is its estimated or reported size.
+func (l *lease) chargeHost(tokens float64, now time.Time) {
+	if l.hostTicket == nil {
+		return
+	}
+	cost := 1.0
+	if l.hostTicket.CountsTokens() {
+		cost = max(tokens, 1)
+	}
+	if call := l.want.Call; call != nil {
+		cost = cmp.Or(call.Cost, cost)
+	}
+	l.hostTicket.SetCost(cost, now)
+}
