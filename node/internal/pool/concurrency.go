@@ -8,7 +8,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/kinds"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/adaptive"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/congestion"
-	"github.com/aquifer-fleet/aquifer/node/internal/limits/hostlimit"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/placement"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
 )
@@ -97,16 +96,13 @@ func (r *Registry) HasRoom(call *placement.Call) bool {
 		return true
 	}
 	c, anyUp := e.conditions(share, time.Now()), false
-	hasRoom := func(m *member) bool {
-		return m.hasRoomForPlain(call.AtLimit, &c, c.bounded) && m.hostHasRoom(hostlimit.Request{ClientWaits: true}, c.now)
-	}
 	if m := e.boundMember(call, c.now); m != nil && m.up(c.now) && !m.paused {
 		slots := m.ownSlots(share)
-		return !call.Kept.IsNext(slots-m.slots.inFlight, slots) && hasRoom(m)
+		return !call.Kept.IsNext(slots-m.slots.inFlight, slots) && m.hasRoomForPlain(call.AtLimit, &c, c.bounded)
 	}
 	first := filter(cheapest(filter(e.members, isLocal)), func(m *member) bool { return !m.failing(c.now) })
 	for _, m := range first {
-		if !m.paused && hasRoom(m) {
+		if !m.paused && m.hasRoomForPlain(call.AtLimit, &c, c.bounded) {
 			return true
 		}
 	}
