@@ -275,7 +275,7 @@ type ReplicationConfig struct {
 	Mode            string   `section:"Replication" env:"AQUIFER_REPLICATION" envDefault:"auto" oneof:"auto,off,valkey" doc:"Where the node keeps a second copy of each job, so that the job outlives its disk. auto uses another member, in a cluster with AQUIFER_PEER_SECRET. valkey uses AQUIFER_VALKEY_URL. See docs/operate/replication.md."`
 	Keys            []string `env:"AQUIFER_REPLICATION_KEYS" unit:"secrets" secret:"true" doc:"Comma-separated random secrets of at least 32 characters. The first encrypts the copies and the WebSocket transcripts in Valkey, and any decrypts. Replication to Valkey requires one."`
 	WaitReplicas    int      `env:"AQUIFER_REPLICATION_WAIT_REPLICAS" envDefault:"0" unit:"replicas" min:"0" max:"16" doc:"How many of Valkey's own replicas must have a job before it counts as replicated."`
-	Group           string   `env:"AQUIFER_REPLICATION_GROUP" envDefault:"default" doc:"Name of the group of nodes that take over each other's jobs. Clusters that share a Valkey need different names. With regions, the region's name is appended."`
+	Group           string   `env:"AQUIFER_REPLICATION_GROUP" envDefault:"default" doc:"Name of the group of nodes that take over each other's jobs. Separate clusters of one fleet need different groups. With regions, the region's name is appended."`
 	TakeoverSeconds int      `env:"AQUIFER_TAKEOVER_SECONDS" envDefault:"60" unit:"s" min:"1" max:"86400" doc:"How long a node must have reached no peer, nor Valkey, before other nodes take over its jobs. A lower value resumes them sooner, but runs jobs twice after a shorter network fault."`
 }
 

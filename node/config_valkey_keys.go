@@ -12,7 +12,7 @@ import (
 // keyPrefixes has the prefix of every key and channel that a node uses in Valkey. A feature takes its prefix from
 // here, and never from the settings, so that a named fleet touches nothing outside its name.
 type keyPrefixes struct {
-	cluster, idempotency, results, transcripts, copies string
+	cluster, idempotency, results, transcripts, copies, roster string
 }
 
 // keyPrefixes puts the fleet's name into each prefix. The name follows the first word of a default prefix, and the
@@ -35,6 +35,7 @@ func (c *Config) keyPrefixes() keyPrefixes {
 		results:     named(c.Remote.ResultPrefix, "aqueduct:result:"),
 		transcripts: named(c.WebSocket.StreamPrefix, "aqueduct:ws:"),
 		copies:      named("", "aquifer:"),
+		roster:      named("", "aqueduct:"),
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -43,6 +44,7 @@ func (w *reportWiring) build(ctx context.Context) error {
 	w.addUserReport()
 	w.addTrafficReport()
 	w.addConsole()
+	w.addRosters()
 	return errors.Join(w.addUndelivered(ctx), w.addFleet())
 }
 
@@ -195,6 +197,7 @@ func (w *reportWiring) checks(ctx context.Context) diagnosis.Checks {
 		}
 	}
 	c.Conditions = w.conditions(ctx)
+	c.FleetName = w.cfg.Valkey.FleetName
 	c.Tokens = new(w.cfg.Auth.enabled())
 	c.StoreFull = w.storage.overLimit()
 	for _, f := range w.features {
@@ -228,14 +231,7 @@ func (w *reportWiring) conditions(ctx context.Context) (all []diagnosis.Conditio
 }
 
 func (w *reportWiring) valkeyServers() (servers []fleet.Valkey) {
-	var urls []string
-	if w.storage.valkey != nil || w.storage.shared != nil || w.cfg.transcriptsInValkey() {
-		urls = append(urls, w.cfg.Valkey.URL)
-	}
-	if w.peers.cluster != nil && w.cfg.Cluster.Provider == providerValkey {
-		urls = slices.Compact(append(urls, w.cfg.Cluster.ValkeyURL))
-	}
-	for _, address := range urls {
+	for _, address := range slices.Sorted(maps.Keys(w.valkeyPrefixes())) {
 		s := fleet.Valkey{Target: w.valkeyTarget(address)}
 		if w.storage.valkey != nil && address == w.cfg.Valkey.URL {
 			s.Replication = w.storage.replicator.Status().State
@@ -243,4 +239,36 @@ func (w *reportWiring) valkeyServers() (servers []fleet.Valkey) {
 		servers = append(servers, s)
 	}
 	return servers
+}
+
+// valkeyPrefixes maps the URL of each Valkey that the node uses to the prefixes of its keys there.
+func (w *reportWiring) valkeyPrefixes() map[string][]string {
+	byURL, prefixes := make(map[string][]string), w.cfg.keyPrefixes()
+	add := func(used bool, url, prefix string) {
+		if used {
+			byURL[url] = append(byURL[url], prefix)
+		}
+	}
+	url, c := w.cfg.Valkey.URL, w.cfg.Cluster
+	if w.storage.valkey != nil {
+		byURL[url] = []string{w.storage.valkey.Prefix()}
+	}
+	add(w.cfg.claimsKeys(), url, prefixes.idempotency)
+	add(w.cfg.Remote.ResultEnabled, url, prefixes.results)
+	add(w.cfg.transcriptsInValkey(), url, prefixes.transcripts)
+	membership := strings.TrimSuffix(prefixes.cluster, ":") + ":{" + w.cfg.Valkey.HashTag + "}"
+	add(c.Enabled && c.Provider == providerValkey, c.ValkeyURL, membership)
+	return byURL
+}
+
+// addRosters registers the search for another fleet at each Valkey that the node uses.
+func (w *reportWiring) addRosters() {
+	secrets := func() []string { return slices.Concat(*w.reloads.peerSecrets.Load(), w.cfg.Replication.Keys) }
+	for url, prefixes := range w.valkeyPrefixes() {
+		r := &fleet.Roster{
+			Target: w.valkeyTarget(url), Key: w.cfg.keyPrefixes().roster + "roster", Secrets: secrets, Logger: w.deps.Logger,
+			Self: fleet.RosterEntry{Node: w.cfg.memberID(), Address: w.cfg.Cluster.self().Address, Prefixes: prefixes},
+		}
+		w.register(feature{Name: "roster in Valkey", Run: r.Run, Diagnose: r.Diagnose})
+	}
 }

@@ -84,7 +84,8 @@ var (
 	ErrInUse      = errors.New("another process has the node's ID")
 	ErrSuperseded = errors.New("a later process has the node's ID")
 	// ErrOtherCluster is ErrInUse for a process with other settings.
-	ErrOtherCluster = errors.New("stop that node if this one replaces it, or else give each cluster its own AQUIFER_REPLICATION_GROUP")
+	ErrOtherCluster = errors.New("stop that node if this one replaces it, or else give each fleet its own " +
+		"AQUIFER_FLEET_NAME, and each cluster of one fleet its own AQUIFER_REPLICATION_GROUP")
 )
 
 // Lease describes the process that renews or releases a lease.

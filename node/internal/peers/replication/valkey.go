@@ -103,6 +103,9 @@ func NewValkey(c Config, settings ValkeyConfig) (_ *Valkey, err error) {
 	return r, nil
 }
 
+// Prefix returns the prefix of the keys of the node's group.
+func (r *Valkey) Prefix() string { return r.prefix }
+
 // Close stops the Replicator and closes its connections.
 func (r *Valkey) Close() {
 	r.Replicator.Close()

@@ -57,7 +57,8 @@ func (r *Valkey) warnOfStrangers(first *leaseView) bool {
 	strangers := slices.DeleteFunc(r.Strangers(), func(node string) bool { _, ok := first.renewedAt[node]; return !ok })
 	if len(strangers) > 0 {
 		r.cfg.Logger.Warn("nodes outside this cluster use the same Valkey and AQUIFER_REPLICATION_GROUP: a job whose idempotency key they have "+
-			"does not run here, and they can take over this node's jobs; give each cluster or separate node a group of its own",
+			"does not run here, and they can take over this node's jobs; "+
+			"give each fleet its own AQUIFER_FLEET_NAME, and each cluster or separate node a group of its own",
 			"group", r.settings.Group, "nodes", strangers)
 	}
 	return true

@@ -53,6 +53,7 @@ func Diagnose(s Survey) fleetwire.Health {
 	d.checkLosses()
 	d.checkTokens()
 	d.checkValkey()
+	d.checkFleetNames()
 	d.checkNodes()
 	d.checkRoutes()
 	d.checkVersions()

@@ -222,3 +222,11 @@ func TestEachNoticeHasItsFields(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestNodesWithDifferentFleetNames(t *testing.T) {
+	named := func() *world { return newWorld().edit("", func(n *Node) { n.FleetName = "shop" }) }
+	named().want(t, "")
+	named().edit("ams-2", func(n *Node) { n.FleetName = "" }).
+		want(t, "The nodes differ in AQUIFER_FLEET_NAME.*: no name on ams-2; shop on ams-1, iad-1.*")
+	named().edit("ams-2", func(n *Node) { n.FleetName, n.Valkey = "", nil }).want(t, "")
+}

@@ -72,6 +72,19 @@ func (d *diagnosis) checkValkey() {
 	}
 }
 
+// checkFleetNames reports the nodes that do not see each other's data in Valkey.
+func (d *diagnosis) checkFleetNames() {
+	var names []string
+	users := filter(d.Nodes, func(n Node) bool { return len(n.Valkey) > 0 })
+	for name, nodes := range groups(users, func(n Node) string { return cmp.Or(n.FleetName, "no name") }) {
+		names = append(names, name+" on "+ids(nodes))
+	}
+	if len(names) > 1 {
+		d.Faultf("The nodes differ in AQUIFER_FLEET_NAME, so they do not see each other's data in Valkey: %s. "+
+			"Give all of them the same name, and restart those that change.", strings.Join(names, "; "))
+	}
+}
+
 // checkNodes reports what the nodes have found themselves.
 func (d *diagnosis) checkNodes() {
 	notReady := filter(d.Nodes, func(n Node) bool { return n.state() == unready && !n.lacksValkey() })

@@ -42,6 +42,8 @@ type Checks struct {
 	DownRoutes []string `json:"down_routes,omitempty"`
 	// Valkey maps the address of each Valkey that the node uses to its error, or to "".
 	Valkey map[string]string `json:"valkey"`
+	// FleetName is the name under which its keys in Valkey stand. v0.13.0 uses none.
+	FleetName string `json:"fleet_name,omitempty"`
 	// CutOff lists the addresses to which only its peers can connect.
 	CutOff []string `json:"cut_off"`
 
