@@ -151,6 +151,9 @@ func formatLimit(t client.Target) (rate, source string) {
 		if t.RPS.Effective >= unlimitedRPS {
 			return "-", "-"
 		}
+		if b.RPS == 0 && t.RPS.Source == "configured" { // an idle node shows only its share of an override
+			b.RPS = o.RPS
+		}
 		return formatRate(cmp.Or(b.RPS, t.RPS.Effective)), "rps (" + formatSource(t.RPS, o.RPS > 0, o.Until) + ")"
 	case "max_concurrent":
 		return rate, "max_concurrent (" + formatSource(t.MaxConcurrent, o.MaxConcurrent > 0, o.Until) + ")"

@@ -77,7 +77,7 @@ func (*limitCommand) examples() string {
 
 Each command replaces the host's earlier override, so a limit that it omits returns to the configured one.
 An override survives restarts and applies only to the node at --server. With --region or --fleet, it also
-covers nodes that start later. Each node gets the whole limit, so three may send three times as much.
+covers nodes that start later. The limit is then a total for all those nodes together.
 A node follows the latest command that covers it. With tokens, it needs an admin token.
 `
 }

@@ -45,16 +45,19 @@ type limitOverride struct {
 	RPS           float64 `json:"rps,omitzero"`
 	MaxConcurrent int     `json:"max_concurrent,omitzero"`
 	Until         int64   `json:"until,omitzero"`
+	Scope         string  `json:"scope,omitzero"`
 	Nodes         int     `json:"nodes"`
 }
 
 // addOverrides adds the overrides of a node's or a region's target to sum.
 func addOverrides(sum []limitOverride, t summedTarget) []limitOverride {
 	if o := t.Ordered; t.Overrides == nil && o != nil && (o.RPS > 0 || o.MaxConcurrent > 0) {
-		t.Overrides = []limitOverride{{o.RPS, o.MaxConcurrent, o.Until, 1}}
+		t.Overrides = []limitOverride{{o.RPS, o.MaxConcurrent, o.Until, o.Scope, 1}}
 	}
 	for _, o := range t.Overrides {
-		same := func(s limitOverride) bool { return s == limitOverride{o.RPS, o.MaxConcurrent, o.Until, s.Nodes} }
+		same := func(s limitOverride) bool {
+			return s == limitOverride{o.RPS, o.MaxConcurrent, o.Until, o.Scope, s.Nodes}
+		}
 		if at := slices.IndexFunc(sum, same); at >= 0 {
 			sum[at].Nodes += o.Nodes
 		} else {

@@ -132,7 +132,8 @@ func (h *handler) describeLimits(list *targetList, host string, reach fanout.Sco
 	}
 	list.warnOfMissingNodes()
 	for _, t := range list.Targets {
-		if t.MaxConcurrent.Configured < float64(o.MaxConcurrent) {
+		isShare := t.Shared != nil && t.Shared.MaxConcurrent > 0
+		if t.MaxConcurrent.Configured < float64(o.MaxConcurrent) && !isShare {
 			list.warnf("lower_limit", "its backends allow this node only %v requests at once", t.MaxConcurrent.Configured)
 		}
 	}

@@ -79,10 +79,13 @@ func hostOf(r *http.Request) (string, error) {
 func (h *handler) applyLimits(w http.ResponseWriter, r *http.Request, o store.Override) int {
 	host, err := hostOf(r)
 	scope, scopeErr := overrideScope(r)
+	reach := cmp.Or(scope, fanout.Node)
+	if !o.Empty() {
+		o.Scope = string(reach)
+	}
 	if err = cmp.Or(err, scopeErr); err == nil {
 		err = h.Targets.Limit(r.Context(), host, o)
 	}
-	reach := cmp.Or(scope, fanout.Node)
 	list := targetList{Scope: string(scope), LeftOut: h.Peers.LeftOut(reach)}
 	if err == nil && !h.Pauses.Alone() { // only now, so that a host beyond the limit on overrides gets no record
 		list.Status, err = h.Pauses.Limit(r.Context(), reach, host, o)

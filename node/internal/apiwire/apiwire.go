@@ -198,6 +198,7 @@ type Ordered struct {
 	MaxConcurrent int     `json:"max_concurrent,omitempty"`
 	Until         int64   `json:"until,omitempty"` // when the limits expire; absent if they never do
 	At            int64   `json:"at"`
+	Scope         string  `json:"scope,omitempty"` // as in store.Override
 }
 
 // QueueView is the state of one tenant queue, or of the queue that tenants share.

@@ -14,6 +14,7 @@ type override struct {
 	MaxConcurrent int     `cbor:"3,keyasint,omitempty"`
 	LimitsUntil   int64   `cbor:"4,keyasint,omitempty"` // Unix ms
 	SetAt         int64   `cbor:"5,keyasint,omitempty"` // Unix ms
+	Scope         string  `cbor:"6,keyasint,omitempty"`
 }
 
 func overrideKey(host string) []byte { return append([]byte{kindOverride}, host...) }

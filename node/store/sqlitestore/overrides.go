@@ -16,6 +16,7 @@ type overrideRecord struct {
 	MaxConcurrent int     `cbor:"3,keyasint,omitempty"`
 	LimitsUntil   int64   `cbor:"4,keyasint,omitempty"`
 	SetAt         int64   `cbor:"5,keyasint,omitempty"`
+	Scope         string  `cbor:"6,keyasint,omitempty"`
 }
 
 // Override sets, replaces or deletes the override for a host. It implements store.Overrides.

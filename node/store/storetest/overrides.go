@@ -76,7 +76,7 @@ func overrideRunsOut(h *harness) {
 }
 
 func overrideReopen(h *harness) {
-	override := store.Override{Paused: true, RPS: 0.25, MaxConcurrent: 7, LimitsUntil: 1 << 52, SetAt: 5}
+	override := store.Override{Paused: true, RPS: 0.25, MaxConcurrent: 7, LimitsUntil: 1 << 52, SetAt: 5, Scope: "fleet"}
 	h.override("a.example", override)
 	h.reopen()
 	h.overrides(map[string]store.Override{"a.example": override})

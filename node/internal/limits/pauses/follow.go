@@ -13,7 +13,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/job"
-	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
 // A node applies each command to a host's override once, because an operator may then change the override of that node
@@ -28,6 +27,8 @@ type commands struct {
 	// Limit has the time LimitAt.
 	Limit   limitValue `cbor:"2,keyasint"`
 	LimitAt int64      `cbor:"3,keyasint"`
+	// Scope is store.Override.Scope.
+	Scope fanout.Scope `cbor:"4,keyasint,omitempty"`
 }
 
 // byHost returns the commands of each host that has any.
@@ -41,7 +42,7 @@ func (rs *records) byHost() map[string]commands {
 		pause := rs.backends[routeKey(host)]
 		pause.ForFleet = false // it makes no difference to the override
 		limit, _ := rs.limitOf(host)
-		all[host] = commands{pause, limitValueOf(limit), limit.SetAt}
+		all[host] = commands{pause, limitValueOf(limit), limit.SetAt, fanout.Scope(limit.Scope)}
 	}
 	return all
 }
@@ -105,8 +106,7 @@ func (s *Service) followHost(ctx context.Context, host string, wanted commands) 
 		done.Pause = wanted.Pause
 	}
 	if done != wanted {
-		l := wanted.Limit
-		o := store.Override{RPS: l.RPS, MaxConcurrent: l.MaxConcurrent, LimitsUntil: l.Until}
+		o := wanted.Limit.override(wanted.Scope)
 		if err := s.cfg.Hosts.Limit(ctx, host, o.At(time.Now())); err != nil {
 			return err
 		}

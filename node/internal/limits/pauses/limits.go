@@ -20,10 +20,22 @@ type limitValue struct {
 	RPS           float64 `cbor:"1,keyasint,omitempty"`
 	MaxConcurrent int     `cbor:"2,keyasint,omitempty"`
 	Until         int64   `cbor:"3,keyasint,omitempty"` // Unix ms
+	// Total is unset in a command of v0.13.0, whose limits apply to each node. Such a node may send a copy of a later command
+	// back without it. The command is longer, and so wins the tie.
+	Total bool `cbor:"4,keyasint,omitempty"`
+}
+
+// override returns the limits of a command with the given scope.
+func (v limitValue) override(scope fanout.Scope) store.Override {
+	o := store.Override{RPS: v.RPS, MaxConcurrent: v.MaxConcurrent, LimitsUntil: v.Until}
+	if v.Total {
+		o.Scope = string(scope)
+	}
+	return o
 }
 
 func limitValueOf(o store.Override) limitValue {
-	return limitValue{o.RPS, o.MaxConcurrent, o.LimitsUntil}
+	return limitValue{o.RPS, o.MaxConcurrent, o.LimitsUntil, o.Scope != ""}
 }
 
 func limitIn(scope fanout.Scope, region, host string) limitName {

@@ -110,7 +110,9 @@ func readRecords(t *fleetstate.Table, region string) *records {
 		}
 	})
 	limitKind.each(t, func(name limitName, v limitValue, r fleetstate.Record) {
-		rs.limits[name] = store.Override{RPS: v.RPS, MaxConcurrent: v.MaxConcurrent, LimitsUntil: v.Until, SetAt: r.Time}
+		o := v.override(name.Scope)
+		o.SetAt = r.Time
+		rs.limits[name] = o
 	})
 	return rs
 }

@@ -56,6 +56,9 @@ const (
 	PartPublic = "public"
 )
 
+// PartOverride is an operator's limit for a target or a pool, which is lent apart from the limits of the file.
+const PartOverride = "override"
+
 // Terms are a shared limit and the number of nodes that divide it. A lease requires the same Terms on both nodes.
 type Terms struct {
 	Nodes         int     `json:"nodes"`

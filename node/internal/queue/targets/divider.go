@@ -114,15 +114,16 @@ func (d *Divider) resolveNames(ctx context.Context) {
 	}
 }
 
-// entries returns a key for each entry of the YAML file, in a fixed order. A key without a host stands for the default.
-// The caller holds p.mu.
+// entries returns a key for each entry of the YAML file and for each override that is a total, in a fixed order. A key
+// without a host stands for the default. The caller holds p.mu.
 func (p *Policy) entries() (keys []lending.Key) {
 	for _, host := range append(slices.Sorted(maps.Keys(p.targets.Hosts)), "") {
 		keys = append(keys, lending.Key{Host: host})
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.targets.Pools)) {
-		keys = append(keys, KeysOf(job.PoolHost(id))[1:]...)
+		keys = append(keys, totalKey(job.PoolHost(id)), lending.Key{Host: job.PoolHost(id), Part: lending.PartPublic})
 	}
+	keys = append(keys, p.overrideKeys()...)
 	for _, host := range append(slices.Sorted(maps.Keys(p.webhooks.Hosts)), "") {
 		keys = append(keys, lending.Key{Host: host, Receiver: true})
 	}
@@ -141,6 +142,8 @@ func describe(key lending.Key) string {
 	switch {
 	case key.Part == lending.PartPublic:
 		return "the public backends of " + key.Host
+	case key.Part == lending.PartOverride:
+		return "the override of " + key.Host
 	case key.Receiver:
 		return "webhooks to " + cmp.Or(key.Host, "any other host")
 	}

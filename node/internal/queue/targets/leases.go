@@ -27,7 +27,7 @@ func (p *Policy) loan(key lending.Key, terms lending.Terms) pace.Loan {
 
 // KeysOf returns the limits of a target that may be lent.
 func KeysOf(host string) []lending.Key {
-	keys := []lending.Key{{Host: host}}
+	keys := []lending.Key{{Host: host}, overrideKey(host)}
 	if _, isPool := job.PoolOfHost(host); isPool {
 		keys = append(keys, totalKey(host), lending.Key{Host: host, Part: lending.PartPublic})
 	}
@@ -67,6 +67,9 @@ func (p *Policy) anyShared(receiver bool) bool {
 	if receiver {
 		all = p.webhooks
 	}
+	if !receiver && len(p.overrides) > 0 {
+		return true
+	}
 	for _, t := range all.Hosts {
 		if t.hasTotals() {
 			return true
@@ -78,7 +81,8 @@ func (p *Policy) anyShared(receiver bool) bool {
 // Demand implements lending.Limits.
 func (s *Service) Demand(key lending.Key) queue.Demand {
 	d := s.queueOf(key.Receiver).Demand(key.Host)
-	if id, ok := job.PoolOfHost(key.Host); ok && s.policy.pools != nil && key.Part != lending.PartPool {
+	ofMembers := key.Part == "" || key.Part == lending.PartPublic
+	if id, ok := job.PoolOfHost(key.Host); ok && s.policy.pools != nil && ofMembers {
 		d.Excess = s.policy.pools.ExcessShares(id, s.policy.PoolShare(id), key.Part == lending.PartPublic)
 	}
 	return d

@@ -29,7 +29,7 @@ type update struct {
 // Limit overrides the rate and the concurrency of the targets at a host. Zero limits restore the configured ones.
 func (s *Service) Limit(ctx context.Context, host string, limits store.Override) error {
 	return s.submit(ctx, update{host: host, resetTenants: true, edit: func(o *store.Override) {
-		o.RPS, o.MaxConcurrent, o.LimitsUntil = limits.RPS, limits.MaxConcurrent, limits.LimitsUntil
+		o.RPS, o.MaxConcurrent, o.LimitsUntil, o.Scope = limits.RPS, limits.MaxConcurrent, limits.LimitsUntil, limits.Scope
 	}})
 }
 
@@ -83,9 +83,10 @@ func (s *Service) apply(ctx context.Context, u update) error {
 	if o.Empty() {
 		delete(p.overrides, host)
 	}
+	p.changes++
 	p.mu.Unlock()
 	p.logger.Info("target override changed", "host", host, "paused", o.Paused, "rps", o.RPS, "max_concurrent", o.MaxConcurrent,
-		"until", o.LimitsUntil)
+		"until", o.LimitsUntil, "scope", o.Scope)
 	s.reconfigure(func(h string) bool { return u.resetTenants && h == host })
 	chans.Notify(s.changed)
 	return nil
@@ -144,4 +145,5 @@ func (p *Policy) expire(now time.Time) {
 		}
 	}
 	p.overrides = remaining
+	p.changes++
 }

@@ -131,7 +131,7 @@ func (p *Policy) atDefaults(host string) (rps, maxConcurrent bool) {
 	t, o := p.targets.For(host), p.overrides[host].At(time.Now())
 	rps, maxConcurrent = t.RPS == DefaultRPS, t.MaxConcurrent == DefaultMaxConcurrent
 	if _, isPool := job.PoolOfHost(host); isPool || t.Metering.StartRPS > 0 { // pools and routes have other defaults
-		rps, maxConcurrent = !isPool && t.RPS == RouteRPS, false
+		rps, maxConcurrent = !isPool && t.RPS == RouteRPS, t.Jobs.MaxConcurrent > 0
 	}
 	return rps && !t.Written.RPS && o.RPS == 0, maxConcurrent && !t.Written.MaxConcurrent && o.MaxConcurrent == 0
 }
@@ -150,25 +150,16 @@ func (p *Policy) Paused(host string) bool {
 	return p.overrides[host].Paused
 }
 
-// TargetSettings returns the pacing settings of a target. An override applies to this node only, so an overridden limit is
-// not divided among the cluster.
+// TargetSettings returns the pacing settings of a target.
 func (p *Policy) TargetSettings(host string) pace.Settings {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	t := p.targets.For(host)
-	s, o := p.settings(totalKey(host), t), p.overrides[host].At(time.Now())
+	s := p.settings(totalKey(host), t)
 	s.Metering, s.HoldWhileDown, s.AwaitRestart = t.Metering, t.HoldWhileDown, t.AwaitRestart
 	s.Metering.CostPerMinute = cmp.Or(p.terms(totalKey(host)).CostPerMinute, t.Metering.CostPerMinute)
-	s.HostWide, s.Jobs = t.HostWide, t.Jobs
-	s.AdaptivePlain = t.AdaptivePlain && o.MaxConcurrent == 0
-	if o.RPS > 0 {
-		s.RPS, s.Parts.RPS, s.Jobs.RPS = o.RPS, 1, 0
-	}
-	if o.MaxConcurrent > 0 {
-		s.MaxConcurrent, s.Parts.MaxConcurrent, s.Adaptive = o.MaxConcurrent, 1, false
-		s.Jobs.MaxConcurrent = 0
-	}
-	return p.capToPool(host, s)
+	s.HostWide, s.Jobs, s.AdaptivePlain = t.HostWide, t.Jobs, t.AdaptivePlain
+	return p.capToPool(host, p.withOverride(host, s))
 }
 
 // ReceiverSettings returns the pacing settings of a webhook receiver.

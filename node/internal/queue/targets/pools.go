@@ -162,7 +162,7 @@ func (p *Policy) capToPool(host string, s pace.Settings) pace.Settings {
 	share := p.poolShare(id)
 	live, _ := p.poolCapacity(id, share)
 	s.Adaptive = false // the members have the adaptive limits
-	hasTotal := p.terms(totalKey(host)) != lending.Terms{}
+	hasTotal := p.terms(totalKey(host)) != lending.Terms{} || p.terms(overrideKey(host)) != lending.Terms{}
 	if !hasTotal { // the leases on the members then cover the pool's own rate
 		s.Parts.Loan = pace.Loan{Shares: share.Rate - 1}
 	}

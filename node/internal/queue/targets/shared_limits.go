@@ -48,7 +48,7 @@ func (p *Policy) AwaitsShare() bool {
 func (p *Policy) shared(host string) *apiwire.Shared {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	if t := p.terms(totalKey(host)); t != (lending.Terms{}) {
+	if t := p.termsInEffect(host); t != (lending.Terms{}) {
 		return &apiwire.Shared{Nodes: t.Nodes, Regions: t.Regions, RPS: t.RPS, MaxConcurrent: t.MaxConcurrent}
 	}
 	t := p.targets.For(host)

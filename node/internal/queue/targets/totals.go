@@ -86,7 +86,12 @@ func hash(text string) uint64 {
 }
 
 func (p *Policy) entry(key lending.Key) Target {
-	if key.Receiver {
+	switch {
+	case key.Part == lending.PartOverride && key.Receiver:
+		return Target{}
+	case key.Part == lending.PartOverride:
+		return p.overrideEntry(key.Host)
+	case key.Receiver:
 		return p.webhooks.For(key.Host)
 	}
 	return p.targets.For(key.Host)

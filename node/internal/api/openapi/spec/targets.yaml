@@ -72,7 +72,7 @@ paths:
       summary: Override a target's limits
       description: >-
         The request replaces any earlier limits. An empty object restores the configured limits. The scopes `region` and `fleet` include
-        nodes that start later, and a node follows the latest request that covers it.
+        nodes that start later, and a node follows the latest request that covers it. The limits are totals for the scope.
       security: *admin
       parameters:
         - {$ref: "#/components/parameters/Host"}
@@ -179,6 +179,7 @@ components:
               rps: {type: number, format: double}
               max_concurrent: {type: integer}
               until: {type: integer, format: int64}
+              scope: {type: string}
               nodes: {type: integer}
         rps: {$ref: "#/components/schemas/TargetLimit"}
         max_concurrent: {$ref: "#/components/schemas/TargetLimit"}
@@ -248,6 +249,7 @@ components:
         max_concurrent: {type: integer}
         until: {type: integer, format: int64, description: When the limits expire.}
         at: {type: integer, format: int64, description: When the override was set.}
+        scope: {type: string, description: "`node`, `region` or `fleet`: the nodes for which the limits are totals. Without it, they apply to each node."}
     TenantQueue:
       type: object
       required: [tenant, backlog]

@@ -27,7 +27,8 @@ function paceSource({ target, rps, ordered, shared }) {
   if (rps.source === "target_down") return "target is down";
   if (rps.source === "retry_after") return "Retry-After of all members";
   if (rps.source !== "configured") return rps.stale ? `${rps.source}, expired` : rps.source;
-  if (ordered?.rps) return "override";
+  const isTotal = shared?.rps && ["region", "fleet"].includes(ordered?.scope);
+  if (ordered?.rps) return isTotal ? `override, ${rate(ordered.rps)} for the ${ordered.scope}` : "override";
   if (target?.startsWith("pool:")) return "pool";
   if (shared?.nodes) return `shared by ${plural(shared.nodes, "node")}`;
   return rps.default ? "default" : "configured";
@@ -41,7 +42,9 @@ function pace(target) {
   const reason = bottleneck?.wait_reason ?? bottleneck?.limit;
   if (!reason || reason === "rps" || rps.effective === 0) {
     const mayLearn = target.learn_limits && rps.effective > 0 && bottleneck?.limit !== "rps";
-    return [rate(rps.effective), notes(paceSource(target), cost, mayLearn && "or a learned limit")];
+    // Plain jobs keep their default rate at the host of a route.
+    const binding = reason === "rps" && bottleneck.rps ? Math.min(bottleneck.rps, rps.effective) : rps.effective;
+    return [rate(binding), notes(paceSource(target), cost, mayLearn && "or a learned limit")];
   }
   return [bottleneck.rps && !bottleneck.wait_reason ? perMinute(bottleneck.rps) : muted("–"),
     notes(limitName(bottleneck), target.max_concurrent.reason && `auto: ${target.max_concurrent.reason}`, cost,

@@ -56,8 +56,9 @@ function buttons(target, report) {
 
 const limitLabels = { rps: "Requests per second", max_concurrent: "Concurrent requests", ttl_seconds: "Expires after, in seconds" };
 
-function describeOverride({ rps, max_concurrent: slots, until, nodes }, all) {
-  const parts = [rps && rate(rps), slots && `${count(slots)} at once`, until && `until ${time(until)}`];
+function describeOverride({ rps, max_concurrent: slots, until, nodes, scope: reach }, all) {
+  const parts = [rps && rate(rps), slots && `${count(slots)} at once`, reach ? `a total for the ${reach}` : "for each node",
+    until && `until ${time(until)}`];
   return h("p", {}, `${count(nodes)} of ${plural(all, "node")}: ${parts.filter(Boolean).join(", ")}`);
 }
 
@@ -69,7 +70,7 @@ function editLimits({ host, overrides = [] }, { scope: reach, nodes, missing_nod
   const number = (name, attributes) => field(limitLabels[name], { name, type: "number", min: 1, ...attributes });
   openDialog({
     title: `Limits of ${host}`,
-    text: `These limits override the configuration of each node ${inScope(reach)}. Empty all fields to remove the override.`,
+    text: `These limits override the configuration, and cover all requests to the host ${inScope(reach)} together. Empty all fields to remove the override.`,
     fields: [
       number("rps", { value: rps, min: 0.001, step: "any", placeholder: "as configured" }),
       number("max_concurrent", { value: slots, placeholder: "as configured" }),
