@@ -32,7 +32,8 @@ type Config struct {
 	// the node listens on all interfaces. Empty means ":7946".
 	Bind string
 	// Advertise is the host or host:port at which other nodes reach Bind. A name is resolved at startup. Missing parts come from
-	// Bind. If Bind has no host either, the host comes from Self.Address.
+	// Bind. If Bind has no host either, the host comes from Self.Address. If a name resolves only to loopback, and a
+	// seed or a member is on another machine, the node advertises its address on the route to that machine.
 	Advertise string
 	// Join lists seed addresses as host or host:port. The default port is the port of Bind. A name stands for all of its
 	// addresses and is resolved again periodically. The node's own address is ignored.
@@ -60,12 +61,21 @@ type Deps struct {
 	Network Network
 	// Resolve returns the addresses of a host name.
 	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
-	Logger  *slog.Logger
+	// Source returns this machine's address on the route to another machine, and false for any other address. The default
+	// for a Network that is not the real one finds no route.
+	Source func(to netip.Addr) (netip.Addr, bool)
+	Logger *slog.Logger
 	// Registerer registers the metrics; nil disables them.
 	Registerer prometheus.Registerer
 }
 
 func (d Deps) withDefaults() Deps {
+	if d.Source == nil {
+		d.Source = sourceAddress
+		if d.Network != nil {
+			d.Source = func(netip.Addr) (netip.Addr, bool) { return netip.Addr{}, false }
+		}
+	}
 	if d.Network == nil {
 		d.Network = osNetwork{}
 	}

@@ -69,7 +69,7 @@ func (s *session) hasSettled() bool {
 // tryJoin contacts addresses that may belong to members that this node does not know. An unsettled node also contacts known
 // members, because it needs them to confirm that they have seen it.
 func (s *session) tryJoin(ctx context.Context) {
-	found, unreachable := s.lookUpAll(ctx)
+	found, unreachable := s.v.lookUpAll(ctx)
 	onlySeed := unreachable == nil && len(found) > 0 && !slices.ContainsFunc(found, s.isOther)
 	var refused error
 	stalled := false
@@ -118,11 +118,11 @@ func (s *session) logRejection(now time.Time) {
 }
 
 // lookUpAll resolves the seed addresses. It returns those that resolved, and the errors of the others.
-func (s *session) lookUpAll(ctx context.Context) ([]netip.AddrPort, error) {
-	found, errs := make([][]netip.AddrPort, len(s.v.join)), make([]error, len(s.v.join))
+func (v *View) lookUpAll(ctx context.Context) ([]netip.AddrPort, error) {
+	found, errs := make([][]netip.AddrPort, len(v.join)), make([]error, len(v.join))
 	var lookUps sync.WaitGroup
-	for i, p := range s.v.join {
-		lookUps.Go(func() { found[i], errs[i] = s.v.lookUp(ctx, p) })
+	for i, p := range v.join {
+		lookUps.Go(func() { found[i], errs[i] = v.lookUp(ctx, p) })
 	}
 	lookUps.Wait()
 	return slices.Concat(found...), errors.Join(errs...)

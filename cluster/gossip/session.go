@@ -7,7 +7,6 @@ import (
 	"log"
 	"net"
 	"net/netip"
-	"net/url"
 	"sync"
 	"time"
 
@@ -38,10 +37,12 @@ const Aftermath = 5 * time.Second
 
 // session is one period of membership, from opening the gossip port to closing it.
 type session struct {
-	v       *View
-	addr    netip.AddrPort // the advertised address
-	started time.Time
-	list    *memberlist.Memberlist
+	v    *View
+	addr netip.AddrPort // the advertised address
+	// provisional is set if addr is a loopback address that the node replaces once it meets another machine.
+	provisional bool
+	started     time.Time
+	list        *memberlist.Memberlist
 
 	// mu guards the state that memberlist's callbacks share with the session's goroutines. Callbacks run with memberlist's lock
 	// held, so code that holds mu must not call memberlist.
@@ -62,14 +63,15 @@ type peer struct {
 	unreadable bool
 }
 
-// runSession runs one session. again is true if the node yielded in an ID conflict and should start another session. known holds
-// member addresses from earlier sessions, and runSession adds those that it learns.
+// runSession runs one session. again is true if the node should start another, because it has yielded in an ID conflict
+// or needs another address. known holds member addresses from earlier sessions, and runSession adds those that it learns.
 func (v *View) runSession(ctx context.Context, known map[netip.AddrPort]time.Time) (again bool, err error) {
-	at, err := v.awaitAdvertised(ctx)
+	at, err := v.awaitAdvertised(ctx, known)
 	if err != nil {
 		return false, nil //nolint:nilerr // the error only means that ctx was canceled
 	}
 	s := &session{v: v, addr: at, started: time.Now(), seen: make(map[string]peer), lost: known}
+	s.provisional = at.Addr().IsLoopback() && v.mayReplaceLoopback()
 	s.began, s.changed, s.unsettled = s.started, s.started, cluster.ErrAlone
 	if err := s.open(); err != nil {
 		return false, fmt.Errorf("gossip at %s: %w", v.bind, err)
@@ -83,47 +85,13 @@ func (v *View) runSession(ctx context.Context, known map[netip.AddrPort]time.Tim
 	stop()
 	s.leave(yielded)
 	joiner.Wait()
-	if !yielded {
-		return false, nil
+	if yielded {
+		ctxtime.Sleep(ctx, yieldPeriod)
 	}
-	ctxtime.Sleep(ctx, yieldPeriod)
 	for _, p := range s.seen {
 		known[p.addr] = time.Now()
 	}
 	return ctx.Err() == nil, nil
-}
-
-// awaitAdvertised resolves this node's advertised address, and retries until it succeeds. It fails only if ctx is canceled.
-func (v *View) awaitAdvertised(ctx context.Context) (netip.AddrPort, error) {
-	for {
-		at, err := v.advertised(ctx)
-		if err == nil {
-			return at, nil
-		}
-		v.Edit(func(r *cluster.Roster) { r.Unsettled = err })
-		if !ctxtime.Sleep(ctx, lookupRetryDelay) {
-			return netip.AddrPort{}, ctx.Err()
-		}
-	}
-}
-
-func (v *View) advertised(ctx context.Context) (netip.AddrPort, error) {
-	var p endpoint
-	if v.cfg.Advertise != "" {
-		p, _ = parseEndpoint(v.cfg.Advertise) // New has checked it
-	} else if v.bind.Addr().IsValid() {
-		p.host = v.bind.Addr().String()
-	} else if u, err := url.Parse(v.cfg.Self.Address); err == nil {
-		p.host = u.Hostname()
-	}
-	if p.port == 0 {
-		p.port = v.bind.Port()
-	}
-	found, err := v.lookUp(ctx, p)
-	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("cannot resolve the advertised gossip address: %w", err)
-	}
-	return found[0], nil
 }
 
 // lookUp resolves an endpoint. It returns at least one address or an error.
@@ -190,7 +158,7 @@ func (s *session) configure(l *trackingTransport, logger *log.Logger) *memberlis
 	return c
 }
 
-// loop runs the session until ctx is canceled or the node must yield in an ID conflict.
+// loop runs the session until ctx is canceled, or the node must yield in an ID conflict or needs another address.
 func (s *session) loop(ctx context.Context) (yielded bool) {
 	review, report := time.NewTicker(settleCheckInterval), time.NewTicker(loadReportInterval)
 	defer review.Stop()
@@ -208,6 +176,9 @@ func (s *session) loop(ctx context.Context) (yielded bool) {
 			s.checkSettled()
 			if s.mustYield(ctx) {
 				return true
+			}
+			if s.needsAnotherAddress() {
+				return false
 			}
 		}
 	}
