@@ -54,9 +54,10 @@ type Table struct {
 	Awaited func() []string
 
 	learned  chan struct{} // closed once the members have been asked for their tables
-	outdated bool          // the stored table was older than TTL
-	newStore bool          // no table was stored
-	saved    []store.Pair  // owned by Run
+	loadedAt time.Time
+	outdated bool         // the stored table was older than TTL
+	newStore bool         // no table was stored
+	saved    []store.Pair // owned by Run
 
 	mu      sync.RWMutex // guards entries
 	entries map[nodeName]Entry

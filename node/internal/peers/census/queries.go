@@ -20,11 +20,25 @@ const (
 	surgeTime = time.Minute
 	// startSpread is how far apart two members may start together. Neither then replaces the other.
 	startSpread = 2 * time.Second
+	// joinWait covers the start of a node that finds no member, and then serves alone.
+	joinWait = 15 * time.Second
 )
 
 // Await returns once the node has asked the other members for their tables, or ctx has ended.
 func (t *Table) Await(ctx context.Context) {
 	chans.Await(ctx, t.learned)
+}
+
+// Learned is Await for a request, and reports whether the node has asked the members. It waits only during the first
+// joinWait of the process, because a node that its cluster rejects never asks them.
+func (t *Table) Learned(ctx context.Context) bool {
+	if chans.Poll(t.learned) {
+		return true
+	}
+	ctx, cancel := context.WithDeadline(ctx, t.loadedAt.Add(joinWait))
+	defer cancel()
+	t.Await(ctx)
+	return chans.Poll(t.learned)
 }
 
 // Away returns the members that may hold data, other than the present ones.
@@ -175,7 +189,9 @@ func (t *Table) AcceptedInRegion(id job.ID) bool {
 
 // CheckAbsent returns a fault if a former member, or a node of a region that is asleep, may have a job.
 func (t *Table) CheckAbsent(ctx context.Context, id job.ID, asleep func(region string) bool) error {
-	t.Await(ctx)
+	if !t.Learned(ctx) {
+		return &fault.Error{Kind: fault.Unavailable, Detail: "the node does not know its cluster yet", RetryAfter: time.Second}
+	}
 	present := t.Members.PeerIDs()
 	alone := len(present) == 0 && id.NodeTag() != job.TagOf(t.ID)
 	for _, e := range t.others() {

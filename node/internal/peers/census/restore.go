@@ -64,6 +64,7 @@ func (t *Table) ServeList(w http.ResponseWriter, _ *http.Request) {
 // Load restores the table of the previous process, and returns its last result of Awaited.
 func (t *Table) Load(ctx context.Context) (awaited []string, _ error) {
 	t.learned, t.entries = make(chan struct{}), make(map[nodeName]Entry)
+	t.loadedAt = time.Now()
 	if t.Records == nil {
 		return nil, nil
 	}

@@ -6,11 +6,16 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
 
 // Away returns the members, other than the present ones, that may have unfinished work, or with results any job.
+// A node that does not know its cluster yet returns fanout.UnknownMembers.
 func (c *Cluster) Away(ctx context.Context, present []string, results bool) []string {
-	if c.cfg.Census.Await(ctx); results {
+	if !c.cfg.Census.Learned(ctx) {
+		return []string{fanout.UnknownMembers}
+	}
+	if results {
 		return c.cfg.Census.Away(census.Jobs, present)
 	}
 	return c.cfg.Census.Away(census.Work, present)

@@ -45,11 +45,16 @@ const regionMargin = 1500 * time.Millisecond
 var (
 	ErrAway = errors.New("it is away, and may have jobs on its disk")
 	ErrLost = errors.New("it is lost, and may have jobs on its disks")
+
+	errUnknownMembers = errors.New("this node does not know its cluster yet; see aquifer fleet")
 )
+
+// UnknownMembers stands for the members of a cluster that the node has not joined. It is not a valid ID.
+const UnknownMembers = "other members"
 
 // Census knows the nodes that do not respond. With results, a node counts even if it has only finished jobs.
 type Census interface {
-	// Away returns the members, other than the listed ones, that may have jobs.
+	// Away returns the members, other than the listed ones, that may have jobs, or UnknownMembers.
 	Away(ctx context.Context, listed []string, results bool) []string
 	// Cleared reports whether a listed member has been taken over or forgotten.
 	Cleared(id string) bool
@@ -150,7 +155,11 @@ func askMembers[R any](ctx context.Context, p *Peers, q Request[R]) (_ map[strin
 	// The census is read first. A member that is cleared meanwhile may have handed its jobs to one that has already responded.
 	listed := p.Members.PeerIDs()
 	for _, id := range p.Census.Away(ctx, listed, q.Results) {
-		missing = append(missing, Missing{Node: id, Err: ErrAway})
+		why := ErrAway
+		if id == UnknownMembers {
+			why = errUnknownMembers
+		}
+		missing = append(missing, Missing{Node: id, Err: why})
 	}
 	cleared := slices.DeleteFunc(slices.Clone(listed), func(id string) bool { return !p.Census.Cleared(id) })
 	responses, failures := askEach(ctx, listed, q.Timeout, q.Member)
