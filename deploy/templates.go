@@ -9,6 +9,8 @@ var (
 	NodeEnv string
 	//go:embed fleet/aquifer.yaml
 	YAML string
+	//go:embed fleet/aquifer@.service
+	Unit string
 	//go:embed haproxy/haproxy.cfg
 	HAProxy string
 	//go:embed haproxy/owner.lua

@@ -59,7 +59,13 @@ func startHAProxy(t *testing.T, ids ...string) *haproxyDoor {
 			fmt.Fprintf(w, "%s %s", id, body)
 		}))
 		t.Cleanup(d.stubs[id].Close)
-		d.members = append(d.members, cluster.Member{ID: id, State: cluster.Active})
+		node, static := strings.CutSuffix(id, ".static")
+		d.members = append(d.members, cluster.Member{ID: node, State: cluster.Active})
+		if static { // DNS does not have its name
+			config += fmt.Sprintf("  server %s %s backup\n", id, d.stubs[id].Listener.Addr())
+			config += fmt.Sprintf("  server %s %s disabled\n", node, d.stubs[id].Listener.Addr())
+			continue
+		}
 		config += fmt.Sprintf("  server %s %s\n", id, d.stubs[id].Listener.Addr())
 		site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprintf(w, "%s,%s,%s ", r.URL.Path, r.Header.Get("X-Forwarded-Proto"), r.Header.Get("X-Forwarded-For"))
@@ -225,6 +231,16 @@ func TestHAProxyPassesOverADeadNode(t *testing.T) {
 		}
 		if user == 200_000 {
 			t.Fatal("jobs do not reach their next owner")
+		}
+	}
+}
+
+func TestHAProxyRanksANodeThatOnlyTheMachineResolves(t *testing.T) {
+	d := startHAProxy(t, "node-1", "node-2.static", "node-3.static")
+	for user := range 30 {
+		got := d.post(t, "/jobs", fmt.Sprintf(`{"user_id":%d}`, user), nil)
+		if want := d.owner(fmt.Sprint(user)); strings.TrimSuffix(got, ".static") != want {
+			t.Errorf("user %d went to %s, want %s", user, got, want)
 		}
 	}
 }

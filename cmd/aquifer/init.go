@@ -46,6 +46,13 @@ func (c *initCommand) instructions(fleet *fleetfiles.Fleet) string {
 		printable(string(c.Dir)), plural(len(fleet.Nodes), "node"), plural(len(regions), "region"))
 	if start.Len() > 0 {
 		b.WriteString("\nCopy the folder to each new host, and start its node in that folder:\n" + start.String())
+		fmt.Fprintf(&b, "To run it under systemd, see %s.\n", fleetfiles.UnitFile)
+	}
+	if len(fleet.Notes) > 0 {
+		b.WriteString("\nCheck these files before you copy them:\n")
+	}
+	for _, note := range fleet.Notes {
+		fmt.Fprintf(&b, "  %s\n", printable(note))
 	}
 	if restart.Len() > 0 {
 		b.WriteString("\nThe settings of these nodes have changed. Copy the new files, and restart them one at a time:\n" + restart.String())
@@ -78,7 +85,8 @@ func (*initCommand) examples() string {
   aquifer init fleet ams=10.1.0.3                            add a node
   aquifer init trial local=localhost:8081,localhost:8082     two nodes on this machine
 
-It writes secrets, tokens, an environment file for each node, the YAML file, and an HAProxy file for each
-region. It never changes a secret, and it starts and copies nothing. See docs/operate/fleet.md.
+It writes secrets, tokens, an environment file for each node, the YAML file, a systemd unit, and an HAProxy
+file for each region. It never changes a secret, and it starts and copies nothing.
+See docs/operate/fleet.md.
 `
 }

@@ -45,13 +45,21 @@ core.register_fetches("owner", function(txn)
     local up = txn.f:srv_is_up(backend .. "/" .. name)
     return up == true or up == 1 -- the type depends on HAProxy's version
   end
-  if hint and servers[hint] and is_up(hint) then return hint end
+  -- Returns a node's server, or else its backup from the machine's resolver, if that is ready.
+  local function ready(node)
+    for _, name in ipairs({ node, node .. ".static" }) do
+      if servers[name] and is_up(name) then return name end
+    end
+  end
+  local hinted = hint and ready(hint)
+  if hinted then return hinted end
 
   local key, owner, best = routing_key(txn.f:req_body() or ""), "", ""
   if not key then return "" end
   for name in pairs(servers) do
-    local score = txn.c:hex(txn.c:sha2(name .. ":" .. key, 256))
-    if score > best and is_up(name) then owner, best = name, score end
+    local score = name:sub(-7) == ".static" and "" or txn.c:hex(txn.c:sha2(name .. ":" .. key, 256))
+    local server = score > best and ready(name)
+    if server then owner, best = server, score end
   end
   return owner
 end)

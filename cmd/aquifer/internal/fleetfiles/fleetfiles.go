@@ -5,6 +5,7 @@
 package fleetfiles
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
@@ -26,11 +27,16 @@ const (
 	valkeyFile = "secrets/valkey-url"
 	// idsFile lists every ID that a node has had. A new node with that of a removed one would hide the loss of its jobs.
 	idsFile = "node-ids"
+	// UnitFile is the systemd unit of all nodes. It gives a node stopMarginSeconds more than its shutdown may take.
+	UnitFile          = "aquifer@.service"
+	stopMarginSeconds = 15
 )
 
 // Fleet is the contents of a folder.
 type Fleet struct {
 	Nodes []*Node
+	// Notes say what the operator must check, such as an edit that an added node lacks. They are complete after Write.
+	Notes []string
 
 	dir       string
 	usedIDs   []string
@@ -59,6 +65,7 @@ func Plan(dir string, hosts []string, valkeyURL string) (*Fleet, error) {
 	if err := f.checkValkey(); err != nil {
 		return nil, fmt.Errorf("--valkey: %w", err)
 	}
+	f.createFiles()
 	for _, n := range f.Nodes {
 		f.configure(n)
 	}
@@ -113,31 +120,38 @@ func (f *Fleet) checkValkey() error {
 // Replicates reports whether the nodes copy their jobs to Valkey.
 func (f *Fleet) Replicates() bool { return get(f.Nodes[0].env, "AQUIFER_REPLICATION") == "valkey" }
 
-// identityLines matches the settings that an operator may have added, and that a new node must not copy from its peer.
-var identityLines = regexp.MustCompile(`(?m)^(export +)?AQUIFER_CLUSTER_(SELF_ID|GOSSIP_ADVERTISE)=.*\n?`)
+// createFiles sets the environment files of the added nodes. Each starts as a copy of a peer's, if the fleet has one.
+func (f *Fleet) createFiles() {
+	name := strings.ToLower(rand.Text()[:12])
+	if f.isNew && len(f.usedIDs) > len(f.Nodes) {
+		f.notef("No earlier node's file is left to copy, so the fleet has a new AQUIFER_FLEET_NAME and none of your edits.")
+	}
+	for _, n := range f.Nodes {
+		switch {
+		case f.isNew:
+			n.env = deploy.NodeEnv
+			n.set("AQUIFER_FLEET_NAME", name)
+			f.setOwnSettings(n)
+		case n.Added:
+			f.adoptEdits(n)
+		}
+	}
+}
 
-// configure sets a node's environment file. That of a new node starts as a copy of a peer's, with the operator's settings.
+// setOwnSettings sets what differs between nodes.
+func (f *Fleet) setOwnSettings(n *Node) {
+	n.set(nodeIDVar, n.ID)
+	n.set("AQUIFER_REGION", n.Region)
+	n.set(listenVar, n.bind(n.port))
+	n.set(storeVar, "data/"+n.ID+"/aquifer.db")
+	n.set("AQUIFER_CLUSTER_SELF_ADDR", n.URL())
+	n.set(bindVar, n.bind(n.port-gossipOffset))
+	n.set(joinVar, strings.Join(f.seeds(n.Region), ","))
+}
+
+// configure adds the fleet's regions and its Valkey to a node's environment file.
 func (f *Fleet) configure(n *Node) {
 	before := n.env
-	if n.Added {
-		n.env = deploy.NodeEnv
-		if peer := slices.Concat(f.nodesOf(n.Region), f.Nodes); !f.isNew {
-			model := peer[slices.IndexFunc(peer, func(p *Node) bool { return !p.Added })]
-			n.env = identityLines.ReplaceAllString(model.env, "")
-			n.scheme = model.scheme
-		}
-		var seeds []string
-		for _, p := range f.nodesOf(n.Region) {
-			seeds = append(seeds, p.at(p.port-gossipOffset))
-		}
-		n.set("AQUIFER_NODE_ID", n.ID)
-		n.set("AQUIFER_REGION", n.Region)
-		n.set("AQUIFER_LISTEN", n.bind(n.port))
-		n.set("DB_PATH", "data/"+n.ID+"/aquifer.db")
-		n.set("AQUIFER_CLUSTER_SELF_ADDR", n.URL())
-		n.set("AQUIFER_CLUSTER_GOSSIP_BIND", n.bind(n.port-gossipOffset))
-		n.set("AQUIFER_CLUSTER_JOIN", strings.Join(seeds, ","))
-	}
 	f.listRegions(n)
 	if f.valkeyURL != "" && get(n.env, "AQUIFER_REPLICATION") == "" {
 		n.set("AQUIFER_VALKEY_URL_FILE", valkeyFile)
@@ -150,7 +164,7 @@ func (f *Fleet) configure(n *Node) {
 
 // listRegions adds the missing seeds to a node's list of regions. A running node needs only new regions, because it learns their members.
 func (f *Fleet) listRegions(n *Node) {
-	listed := strings.FieldsFunc(get(n.env, "AQUIFER_REGIONS"), func(c rune) bool { return c == ',' || c == ' ' })
+	listed := splitList(get(n.env, "AQUIFER_REGIONS"))
 	list := slices.Clone(listed)
 	for _, p := range f.Nodes {
 		seed := p.Region + "=" + p.URL()
@@ -162,6 +176,19 @@ func (f *Fleet) listRegions(n *Node) {
 	if len(f.Regions()) > 1 && len(list) > len(listed) {
 		n.set("AQUIFER_REGIONS", strings.Join(list, ","))
 	}
+}
+
+func splitList(list string) []string {
+	return strings.FieldsFunc(list, func(c rune) bool { return c == ',' || c == ' ' })
+}
+
+// namesIn returns the sorted names of the variables in an environment file.
+func namesIn(env string) (names []string) {
+	for _, match := range variable(`(\w+)`).FindAllStringSubmatch(env, -1) {
+		names = append(names, match[1])
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 func variable(name string) *regexp.Regexp {
@@ -182,6 +209,10 @@ func (n *Node) set(name, value string) {
 	} else {
 		n.env = strings.TrimRight(n.env, "\r\n") + "\n" + name + "=" + value + "\n"
 	}
+}
+
+func (n *Node) unset(name string) {
+	n.env = regexp.MustCompile(variable(name).String()+`\r?\n?`).ReplaceAllString(n.env, "")
 }
 
 // Write writes the folder. The secrets come first, so that a repeated run finishes an interrupted one.
@@ -207,6 +238,9 @@ func (f *Fleet) Write() error {
 		if err := f.writeFrontDoor(region); err != nil {
 			return err
 		}
+	}
+	if err := f.writeUnit(); err != nil {
+		return err
 	}
 	slices.Sort(f.usedIDs)
 	return f.writeFile(idsFile, strings.Join(slices.Compact(f.usedIDs), "\n")+"\n", os.Rename)
@@ -234,37 +268,26 @@ func (f *Fleet) initialFiles() map[string]string {
 	return files
 }
 
-// serverLines matches the servers of one of HAProxy's backends.
-var serverLines = regexp.MustCompile(`(?m)(^  server .*\n)+`)
-
-// writeFrontDoor puts a region's nodes into the two backends of its HAProxy file.
-func (f *Fleet) writeFrontDoor(region string) error {
-	name := "haproxy-" + region + ".cfg"
-	before, err := f.readFile(name)
-	text := before
-	if errors.Is(err, fs.ErrNotExist) {
-		text = strings.ReplaceAll(deploy.HAProxy, "haproxy.cfg", name)
-	} else if err != nil {
+// writeUnit writes the systemd unit, and raises its stop timeout above the nodes' shutdown timeouts.
+func (f *Fleet) writeUnit() error {
+	before, err := f.readFile(UnitFile)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	text = serverLines.ReplaceAllStringFunc(text, func(lines string) string {
-		isSite := strings.Contains(lines, " port ")
-		if before == "" {
-			lines = ""
-		} else if !strings.Contains(lines, "  server "+region+"-") { // a backend that the operator has added
-			return lines
+	text := cmp.Or(before, deploy.Unit)
+	for _, n := range f.Nodes {
+		needed := atoi(get(n.env, "AQUIFER_SHUTDOWN_TIMEOUT_SECONDS")) + stopMarginSeconds
+		if limit := atoi(get(text, "TimeoutStopSec")); limit > 0 && limit < needed {
+			text = variable("TimeoutStopSec").ReplaceAllString(text, fmt.Sprint("TimeoutStopSec=", needed))
 		}
-		for _, n := range f.nodesOf(region) {
-			switch {
-			case strings.Contains(lines, "  server "+n.ID+" "):
-			case isSite:
-				lines += fmt.Sprintf("  server %s %s port %d\n", n.ID, n.at(8088), n.port)
-			default:
-				lines += fmt.Sprintf("  server %s %s\n", n.ID, n.at(n.port))
-			}
-		}
-		return lines
-	})
+	}
+	if before != "" && text != before {
+		f.notef("%s has a longer TimeoutStopSec. Install it again on each host.", UnitFile)
+	}
+	return f.updateFile(UnitFile, before, text)
+}
+
+func (f *Fleet) updateFile(name, before, text string) error {
 	if text == before {
 		return nil
 	}
