@@ -10,7 +10,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/batchrun"
 	"github.com/aquifer-fleet/aquifer/cmd/aquifer/internal/runner"
@@ -100,6 +99,8 @@ func (n *batchNode) connect(api batchrun.API, tag string, journal *os.File) (*ba
 	}, api, route, tag, journal)
 	if err == nil {
 		n.leave = leave
+		base, _ := url.Parse(c.BaseURL) // the runner has built it
+		c.Transport = limitedTransport{c.Transport, "http://" + base.Host}
 	}
 	return c, err
 }
@@ -120,6 +121,6 @@ func (n *batchNode) remoteClient(api batchrun.API, tag string) (*batchrun.Client
 	if token := strings.TrimSpace(p.env(client.TokenVariable)); token != "" {
 		header.Set("X-Aqueduct-Token", token)
 	}
-	transport := server.transport(p, &http.Transport{Proxy: http.ProxyFromEnvironment, ResponseHeaderTimeout: 5 * time.Minute})
+	transport := server.transport(p, &http.Transport{Proxy: http.ProxyFromEnvironment})
 	return &batchrun.Client{BaseURL: server.url() + "/via/" + path, Header: header, Transport: transport, Tag: tag}, nil
 }

@@ -79,6 +79,8 @@ func (f nodeFlags) explain(err error) error {
 	case errors.As(err, &network) && network.Op == "dial":
 		return fail(exitTryLater, "no node answers at %s: %w\nStart one with aquifer serve, or name another with --server or %s.",
 			f.shown(), network.Err, serverVar)
+	case errors.Is(err, errNoResponse):
+		return fail(exitTryLater, "the node at %s: %w", f.shown(), err)
 	case errors.Is(err, client.ErrForeign):
 		return fail(exitUsage, "the server at %s is not an Aquifer node; name one with --server or %s: %w", f.shown(), serverVar, err)
 	default:

@@ -106,8 +106,10 @@ const progressInterval = 2 * time.Second
 // temporary rejections.
 func printAll[T any](stderr io.Writer, noun, verb string, results iter.Seq2[T, error], show func(T) error) error {
 	count, reported := 0, time.Now()
+	var down outage
 	for result, err := range results {
-		if rejection, ok := temporary(err); ok {
+		down.record(err)
+		if rejection, ok := temporary(err); ok && !down.tooLong() {
 			_, _ = fmt.Fprintf(stderr, "%s %s; waiting %s: %s\n", plural(count, noun), verb, retryWait(rejection), printable(rejection.Detail))
 			<-time.After(retryWait(rejection))
 			continue
@@ -138,7 +140,8 @@ func responseLost(err error) bool {
 	if network, ok := errors.AsType[*net.OpError](err); ok {
 		return network.Op != "dial"
 	}
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, context.DeadlineExceeded)
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, errNoResponse)
 }
 
 // explainFilter is explain for a command with a filter.

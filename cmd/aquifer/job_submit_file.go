@@ -164,6 +164,7 @@ func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []file
 
 // submitAll submits a batch until each job is accepted or rejected for good.
 func (f *fileSubmitter) submitAll(batch []fileJob) error {
+	var down outage
 	for batch = f.withoutSuccessors(batch); len(batch) > 0; batch = f.withoutSuccessors(batch) {
 		if f.Wait && f.results.err() != nil {
 			return f.explain(f.results.err())
@@ -188,9 +189,16 @@ func (f *fileSubmitter) submitAll(batch []fileJob) error {
 				return err
 			}
 		}
+		if len(again) < len(batch) {
+			down = outage{}
+		}
 		batch = again
 		if soonest != nil {
 			f.nextLine = batch[0].line
+			down.record(soonest)
+			if down.tooLong() {
+				return f.explain(soonest)
+			}
 			f.progress(fmt.Sprintf("next is %s %d; waiting %s: %s", f.file.unit, f.nextLine, retryWait(soonest), printable(soonest.Detail)))
 			<-time.After(retryWait(soonest))
 		}

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// transport adapts base to a node on this machine, whose certificate is for its site and rarely for localhost.
-func (f nodeFlags) transport(p *process, base *http.Transport) http.RoundTripper {
+// adaptToLocalTLS adapts base to a node on this machine, whose certificate is for its site and rarely for localhost.
+func (f nodeFlags) adaptToLocalTLS(p *process, base *http.Transport) http.RoundTripper {
 	u, err := url.Parse(f.url())
 	if err != nil || u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback() {
 		return base

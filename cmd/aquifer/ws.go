@@ -56,6 +56,7 @@ func (c *wsConnectCommand) Run(p *process) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	con := &wsConsole{out: p.stdout, errs: p.stderr, asJSON: c.JSON, raw: c.Raw, wait: c.Wait, stop: cancel}
+	con.started = time.Now()
 	cfg.OnRetry = con.retrying
 	if con.client, err = wsclient.New(cfg); err != nil {
 		return fail(exitUsage, "%w", err)
@@ -133,6 +134,7 @@ type wsConsole struct {
 	client      *wsclient.Client
 	out, errs   io.Writer
 	asJSON, raw bool
+	started     time.Time
 	wait        time.Duration
 	stop        context.CancelCauseFunc
 	opened      bool // a node has sent a message; owned by the client's Run
@@ -201,6 +203,14 @@ func (con *wsConsole) handle(e protocol.Envelope) error {
 func (con *wsConsole) retrying(cause error, delay time.Duration) {
 	if network, ok := errors.AsType[*net.OpError](cause); ok && network.Op == "dial" && !con.opened {
 		con.stop(cause)
+		return
+	}
+	if errors.Is(cause, context.DeadlineExceeded) && !con.opened {
+		con.stop(fmt.Errorf("%w to the handshake", errNoResponse))
+		return
+	}
+	if time.Since(con.started) > maxNodeWait && !con.opened {
+		con.stop(fail(exitTryLater, "no session after %v: %s", maxNodeWait, printable(cause.Error())))
 		return
 	}
 	con.update(func() { con.replayed, con.connected = false, false })

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"syscall"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
@@ -90,7 +91,13 @@ func (c *conn) receive(message any) error {
 	return json.Unmarshal(line, message)
 }
 
+// askTimeout limits the wait for a report. The first may take seconds, because the node reads the file of --resume.
+const askTimeout = time.Minute
+
 func (c *conn) ask(message any) (r report, err error) {
+	if err = c.SetDeadline(time.Now().Add(askTimeout)); err != nil {
+		return r, err
+	}
 	if err = c.send(message); err == nil {
 		err = c.receive(&r)
 	}

@@ -163,6 +163,9 @@ func (m *member) join() (warnings []string, err error) {
 		if _ = c.Close(); err == nil {
 			return nil, ConfigError{errors.New(r.Error)}
 		}
+		if errors.Is(err, os.ErrDeadlineExceeded) { // the next attempt would find the same node
+			return nil, fmt.Errorf("the process aquifer %s has not responded for %v; end it", NodeCommand, askTimeout)
+		}
 	}
 	return nil, fmt.Errorf("cannot start the node: %w", err)
 }
