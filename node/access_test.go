@@ -134,7 +134,7 @@ var endpoints = []struct {
 		"POST /internal/regions/users", "POST /internal/users/delete",
 		"POST /internal/jobs/batch", "POST /internal/jobs/delete", "POST /internal/jobs/wait",
 		"POST /internal/regions/check", "POST /internal/regions/key", "POST /internal/regions/keys",
-		"POST /internal/regions/leases", "POST /internal/regions/totals",
+		"POST /internal/regions/leases", "POST /internal/regions/senders", "POST /internal/regions/totals",
 		"POST /internal/regions/nodes/{node}/{path...}", "POST /internal/regions/order",
 		"POST /internal/regions/order/changes", "POST /internal/regions/pauses", "POST /internal/regions/status",
 		"POST /internal/regions/takeover", "POST /internal/regions/user-loads", "POST /internal/revocations",

@@ -184,6 +184,7 @@ func (w *limitWiring) addTotals() {
 	if moves := w.peers.regionMoves; w.peers.regions != nil {
 		d.Region = w.cfg.Regions.Self
 		d.Regions = w.peers.otherRegions()
+		d.Table = w.peers.state
 		d.Retired = func(region string) bool { return moves.Retired(region) || moves.TakenOver(region) }
 		d.Drained = w.peers.inDrainedRegion
 		d.LookupIP = w.deps.LookupIP
@@ -196,7 +197,8 @@ func (w *limitWiring) addTotals() {
 		f.Routes = peerRoute(lending.Path, leases)
 	}
 	if w.peers.regions != nil {
-		f.Routes = slices.Concat(f.Routes, peerRoute(lending.RegionPath, leases), peerRoute(targets.RegionPath, d))
+		f.Routes = slices.Concat(f.Routes, peerRoute(lending.RegionPath, leases), peerRoute(targets.RegionPath, d),
+			peerRoute(targets.RegionPathV0130, http.HandlerFunc(d.ServeV0130)))
 	}
 	w.register(f)
 	w.register(feature{Name: "totals", Run: d.Run, Diagnose: d.Diagnose})

@@ -32,7 +32,7 @@ type borrowed struct {
 // peer is the state of the requests to one lender.
 type peer struct {
 	askedAt time.Time
-	pending bool // a request is in flight
+	pending int // requests in flight
 }
 
 // releaseSlots forgets the slots of earlier grants that are free again. excess is the number of requests in flight beyond the
@@ -75,25 +75,26 @@ func (l *Leases) joinedPeers(now time.Time) (joined []string) {
 	return joined
 }
 
-// dueRequests returns the next request for each peer that is due for one.
-func (l *Leases) dueRequests(now time.Time) map[string]request {
-	maps.DeleteFunc(l.peers, func(_ string, p *peer) bool { return !p.pending && now.Sub(p.askedAt) >= askInterval })
+// dueRequests returns the next requests for each peer that is due for some.
+func (l *Leases) dueRequests(now time.Time) (due []request) {
+	maps.DeleteFunc(l.peers, func(_ string, p *peer) bool { return p.pending == 0 && now.Sub(p.askedAt) >= askInterval })
 	if len(l.accounts) == 0 {
 		return nil
 	}
-	due := map[string]request{}
 	for _, id := range l.lenders() {
 		recent := l.peers[id]
-		if recent != nil && recent.pending {
+		if recent != nil && recent.pending > 0 {
 			continue
 		}
 		renewals, fresh := l.claims(id, now)
 		if len(renewals) == 0 && (len(fresh) == 0 || recent != nil) {
 			continue
 		}
-		claims := append(renewals, fresh...)
-		due[id] = request{From: l.cfg.SelfID, Sequence: now.UnixNano(), Claims: claims[:min(len(claims), maxClaims)], sent: now}
-		l.peers[id] = &peer{askedAt: now, pending: true}
+		l.peers[id] = &peer{askedAt: now}
+		for claims := range slices.Chunk(append(renewals, fresh...), maxClaims) {
+			due = append(due, request{From: l.cfg.SelfID, Sequence: now.UnixNano(), Claims: claims, lender: id, sent: now})
+			l.peers[id].pending++
+		}
 	}
 	for _, a := range l.accounts { // an ended lease has now been reported once, or its lender is unreachable
 		maps.DeleteFunc(a.borrowed, func(_ string, b *borrowed) bool { return b.granted == Amount{} && b.slots == 0 })
@@ -105,7 +106,7 @@ func (l *Leases) dueRequests(now time.Time) map[string]request {
 func (l *Leases) lenders() []string {
 	ids := l.cfg.Peers.PeerIDs()
 	counted := 0
-	for _, key := range l.owned {
+	for key := range l.owned {
 		counted = max(counted, l.cfg.Limits.Terms(key).Nodes-1-len(ids))
 	}
 	if counted > 0 {
@@ -123,7 +124,7 @@ func (l *Leases) claims(id string, now time.Time) (renewals, fresh []claim) {
 			c.Want = a.terms.Regions > 1 && now.Before(a.needUntil)
 		} else {
 			c.Want = a.terms.Nodes > 1 && now.Before(a.wantUntil)
-			c.Owner = slices.Contains(l.owned, key)
+			c.Owner = l.owned[key]
 			c.Standby = c.Owner && !now.Before(a.needUntil)
 		}
 		own := a.terms.slots() - a.applied.Lent.Slots
@@ -140,14 +141,15 @@ func (l *Leases) claims(id string, now time.Time) (renewals, fresh []claim) {
 }
 
 // ask sends a request to a peer and replaces the leases from that peer with its grants.
-func (l *Leases) ask(ctx context.Context, id string, req request) {
+func (l *Leases) ask(ctx context.Context, req request) {
+	id := req.lender
 	grants, err := l.exchange(ctx, id, req)
 	if err != nil {
 		l.cfg.Logger.DebugContext(ctx, "lease request failed", "member", id, "error", err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.peers[id].pending = false
+	l.peers[id].pending--
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		grants = abandonedShares(req.Claims)
 	}

@@ -1,7 +1,6 @@
 package lending
 
 import (
-	"slices"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
@@ -107,7 +106,7 @@ func (l *Leases) spareFor(c claim, n need, now time.Time) Amount {
 	if c.Owner {
 		spare.Shares = c.Terms.lendable()
 	}
-	keepsSlot := n == foreignNeed && (c.Terms.Local.KeepsSlot || slices.Contains(l.owned, c.Key))
+	keepsSlot := n == foreignNeed && (c.Terms.Local.KeepsSlot || l.owned[c.Key])
 	keepsSlot = keepsSlot || n == standbyNeed && c.Terms.Local.Lenient && spare.Slots >= manySlots
 	if keepsSlot || !c.WantLastSlot {
 		spare.Slots--

@@ -23,7 +23,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -62,9 +61,9 @@ const PartOverride = "override"
 // Terms are a shared limit and the number of nodes that divide it. A lease requires the same Terms on both nodes.
 type Terms struct {
 	Nodes         int     `json:"nodes"`
-	RPS           float64 `json:"rps"`
-	MaxConcurrent int     `json:"max_concurrent"`
-	CostPerMinute float64 `json:"cost_per_minute"`
+	RPS           float64 `json:"rps,omitempty"`
+	MaxConcurrent int     `json:"max_concurrent,omitempty"`
+	CostPerMinute float64 `json:"cost_per_minute,omitempty"`
 	// Regions is the number of regions with an equal part, or 0 for one. Nodes divide their own region's part.
 	Regions int `json:"regions,omitempty"`
 	// Backends is a hash of the backends of a pool that several regions use.
@@ -85,8 +84,8 @@ func (t Terms) slots() int { return cmp.Or(t.Local.Slots, max(t.MaxConcurrent/ma
 
 // Amount is a part of a shared limit.
 type Amount struct {
-	Shares float64 `json:"shares"` // of the rate and the cost budget; 1 is one node's equal share
-	Slots  int     `json:"slots"`  // of the concurrency limit
+	Shares float64 `json:"shares,omitempty"` // of the rate and the cost budget; 1 is one node's equal share
+	Slots  int     `json:"slots,omitempty"`  // of the concurrency limit
 }
 
 func (a Amount) plus(b Amount) Amount { return Amount{a.Shares + b.Shares, a.Slots + b.Slots} }
@@ -147,7 +146,7 @@ type Leases struct {
 	accounts map[Key]*account
 	peers    map[string]*peer
 	listedAt map[string]time.Time // when each peer joined the member list
-	owned    []Key                // the latest result of Config.Owned, without the limits that cannot be lent
+	owned    map[Key]bool         // the latest result of Config.Owned, without the limits that cannot be lent
 }
 
 // account holds the leases on one limit.
@@ -175,8 +174,8 @@ func New(cfg Config) *Leases {
 func (l *Leases) Run(ctx context.Context) error {
 	var requests sync.WaitGroup
 	ctxtime.Every(ctx, tick, func(ctx context.Context) {
-		for id, req := range l.advance(time.Now()) {
-			requests.Go(func() { l.ask(ctx, id, req) })
+		for _, req := range l.advance(time.Now()) {
+			requests.Go(func() { l.ask(ctx, req) })
 		}
 	})
 	requests.Wait()
@@ -184,24 +183,26 @@ func (l *Leases) Run(ctx context.Context) error {
 	return nil
 }
 
-// advance updates all accounts and returns the requests that are due, by peer.
-func (l *Leases) advance(now time.Time) map[string]request {
+// advance updates all accounts and returns the requests that are due.
+func (l *Leases) advance(now time.Time) []request {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.holding && now.Sub(l.started) >= lenderTerm {
 		l.holding = false
 		l.cfg.Limits.HoldShared(false)
 	}
-	owned := l.cfg.Owned()
 	for _, key := range l.cfg.Limits.Waiting() {
 		a := l.account(key)
 		a.wantUntil = now.Add(linger)
 		a.needUntil = a.wantUntil
 	}
-	for _, key := range owned { // a lone owner too needs an account once a peer joins
-		l.account(key).wantUntil = now.Add(linger)
+	l.owned = map[Key]bool{}
+	for _, key := range l.cfg.Owned() {
+		l.account(key).wantUntil = now.Add(linger) // a lone owner too needs an account once a peer joins
+		if l.cfg.Limits.Terms(key) != (Terms{}) {
+			l.owned[key] = true
+		}
 	}
-	l.owned = slices.DeleteFunc(owned, func(key Key) bool { return l.cfg.Limits.Terms(key) == Terms{} })
 	joined := l.joinedPeers(now)
 	for key, a := range l.accounts {
 		l.settle(key, a, now)
@@ -209,7 +210,7 @@ func (l *Leases) advance(now time.Time) map[string]request {
 			a.observe(l.cfg.Limits.Demand(key))
 			a.occupySlots(joined, a.demand.Excess)
 		}
-		if slices.Contains(l.owned, key) && a.usesOwnShare(now) {
+		if l.owned[key] && a.usesOwnShare(now) {
 			a.needUntil = now.Add(linger)
 		}
 		if len(a.borrowed) == 0 && len(a.lent) == 0 && !now.Before(a.wantUntil) {

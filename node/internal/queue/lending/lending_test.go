@@ -3,6 +3,7 @@ package lending
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -216,5 +217,24 @@ func TestExcessSlotsAreBorrowedFromPeersThatJoin(t *testing.T) {
 		if !maps.Equal(got, c.want) {
 			t.Errorf("%s: borrowed %v, want %v", name, got, c.want)
 		}
+	}
+}
+
+func TestAnyNumberOfLimitsIsClaimedInRequestsOfBoundedSize(t *testing.T) {
+	owned := make([]Key, 2*maxClaims+1)
+	for i := range owned {
+		owned[i].Host = fmt.Sprint("api", i, ".test")
+	}
+	n := &fakeNode{terms: threeNodes}
+	l := New(Config{SelfID: "self", Limits: n, Peers: n, Owned: func() []Key { return owned }})
+	claimed := 0
+	for _, req := range l.advance(time.Now()) {
+		if err := req.check(); err != nil {
+			t.Error(err)
+		}
+		claimed += len(req.Claims)
+	}
+	if claimed != len(owned) {
+		t.Errorf("claimed %d of %d limits", claimed, len(owned))
 	}
 }

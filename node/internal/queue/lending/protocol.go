@@ -14,7 +14,7 @@ import (
 const Path = "/internal/cluster/leases"
 
 const (
-	// maxClaims is the number of limits that a node borrows from one peer at a time.
+	// maxClaims is the number of limits in one request. A node sends a peer as many requests as it needs.
 	maxClaims = 256
 	// maxRequestBytes fits maxClaims claims with the longest host names.
 	maxRequestBytes = 256 << 10
@@ -29,7 +29,8 @@ type request struct {
 	Region string `json:"region,omitempty"`
 	To     string `json:"to,omitempty"`
 
-	sent time.Time
+	lender string // as nodeID returns it
+	sent   time.Time
 }
 
 // claim requests, renews or returns the lease on one limit.
@@ -37,10 +38,10 @@ type claim struct {
 	Key   Key   `json:"key"`
 	Terms Terms `json:"terms"`
 	// Holding is the most that the borrower uses of the lender's share unless the response grants more.
-	Holding Amount `json:"holding"`
-	Want    bool   `json:"want"`
+	Holding Amount `json:"holding,omitzero"`
+	Want    bool   `json:"want,omitempty"`
 	// WantLastSlot reports that the borrower's own concurrency slots are all in use, or that it owns a route to the host.
-	WantLastSlot bool `json:"want_last_slot"`
+	WantLastSlot bool `json:"want_last_slot,omitempty"`
 	// Owner reports that the borrower owns a route to the host, and Standby that it asks only for that reason.
 	Owner   bool `json:"owner,omitempty"`
 	Standby bool `json:"standby,omitempty"`

@@ -14,6 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/lending"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -38,6 +39,7 @@ type Divider struct {
 	// Region is the node's region. Without one, the fields below are not used.
 	Region  string
 	Regions exchange.Peers
+	Table   *fleetstate.Table
 	// Retired reports whether another region is drained or taken over, and Drained whether this one is drained.
 	Retired func(region string) bool
 	Drained func() bool

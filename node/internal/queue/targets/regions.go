@@ -2,9 +2,9 @@ package targets
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/http"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -15,8 +15,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// RegionPath is the route at which regions compare their totals, once a second.
-const RegionPath = "/internal/regions/totals"
+// RegionPath is the route at which regions exchange their reports, once a second.
+const RegionPath = "/internal/regions/senders"
 
 const (
 	exchangeTimeout = 2 * time.Second
@@ -30,6 +30,8 @@ const (
 type fleetTotals struct {
 	Targets  map[string]total `cbor:"1,keyasint"` // by lending.Key.Host, followed by its Part
 	Webhooks map[string]total `cbor:"2,keyasint"`
+
+	digest string // of the encoded fields above
 }
 
 func (f *fleetTotals) empty() bool { return f.Targets == nil }
@@ -55,17 +57,19 @@ func (f *fleetTotals) of(key lending.Key) total {
 
 // report is the request and the response of an exchange.
 type report struct {
-	Region  string      `cbor:"1,keyasint"`
-	Members []string    `cbor:"2,keyasint"` // the reachable ones, which may lend
-	Totals  fleetTotals `cbor:"3,keyasint"`
-	Relayed bool        `cbor:"4,keyasint"` // by a member of the receiver's cluster
+	Region  string   `cbor:"1,keyasint"`
+	Members []string `cbor:"2,keyasint"` // the reachable ones, which may lend
+	Relayed bool     `cbor:"4,keyasint"` // by a member of the receiver's cluster
+	Digest  string   `cbor:"5,keyasint"` // of the region's totals
+
+	TotalsV0130 *fleetTotals `cbor:"3,keyasint,omitempty"`
 }
 
 // regionState is what the node knows about another region.
 type regionState struct {
 	heard   time.Time // or when it was first listed
 	members []string
-	totals  *fleetTotals // nil until it has responded
+	totals  *fleetTotals // nil until it has responded, and the table has them
 }
 
 // ownTotals returns the totals of this region. The caller holds d.mu.
@@ -86,6 +90,7 @@ func (d *Divider) ownTotals() *fleetTotals {
 			d.own = all
 		}
 	}
+	d.own.digest = digestOf(d.own.encode())
 	return d.own
 }
 
@@ -119,10 +124,19 @@ func (d *Divider) state(name string, now time.Time) *regionState {
 	return d.others[name]
 }
 
+// report returns the report of this region, and publishes the totals that it names.
 func (d *Divider) report() report {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return report{Region: d.Region, Members: append(slices.Collect(maps.Keys(d.members)), d.SelfID), Totals: *d.ownTotals()}
+	own := d.ownTotals()
+	own.publish(d.Table)
+	return report{Region: d.Region, Members: append(slices.Collect(maps.Keys(d.members)), d.SelfID), Digest: own.digest}
+}
+
+func (d *Divider) hasTotals() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return !d.ownTotals().empty()
 }
 
 func (d *Divider) record(m report) {
@@ -134,19 +148,35 @@ func (d *Divider) record(m report) {
 	r := d.state(m.Region, time.Now())
 	r.heard = time.Now()
 	r.members = m.Members
-	if r.totals == nil || !reflect.DeepEqual(*r.totals, m.Totals) {
-		r.totals = &m.Totals
+	if r.totals != nil && r.totals.digest == m.Digest {
+		return
 	}
+	totals := m.totalsV0130()
+	if totals == nil {
+		totals = publishedTotals(d.Table, m.Digest)
+	}
+	if totals != nil && (r.totals == nil || r.totals.digest != totals.digest) {
+		r.totals = totals
+	}
+}
+
+// send sends a report to a region or a member.
+func (d *Divider) send(ctx context.Context, peers exchange.Peers, id string, m report) (report, error) {
+	response, err := exchange.Send(ctx, peers, id, RegionPath, m)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return d.sendV0130(ctx, peers, id, m)
+	}
+	return response, err
 }
 
 func (d *Divider) exchangeTotals(ctx context.Context) {
 	rounds := exchange.Rounds[struct{}]{
 		Peers:   d.Regions,
-		Enabled: func() bool { return d.report().Totals.Targets != nil },
+		Enabled: d.hasTotals,
 		Update: func(ctx context.Context, name string, _ *struct{}) {
 			ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 			defer cancel()
-			m, err := exchange.Send(ctx, d.Regions, name, RegionPath, d.report())
+			m, err := d.send(ctx, d.Regions, name, d.report())
 			if err == nil {
 				m.Region = name
 				d.record(m)
@@ -156,19 +186,22 @@ func (d *Divider) exchangeTotals(ctx context.Context) {
 	_ = rounds.Run(ctx) // it always returns nil
 }
 
-// ServeHTTP serves RegionPath. A region that this one does not list yet gets a part too. The other members cannot ask
-// that region, so they get a copy of its report.
+// ServeHTTP serves RegionPath.
 func (d *Divider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	exchange.Serve(w, r, func(m report) (report, error) {
-		d.record(m)
-		if !m.Relayed && !slices.Contains(d.Regions.PeerIDs(), m.Region) {
-			ctx, cancel := context.WithTimeout(r.Context(), exchangeTimeout/4)
-			defer cancel()
-			m.Relayed = true
-			exchange.AskAll(d.Members, func(id string) (report, error) { return exchange.Send(ctx, d.Members, id, RegionPath, m) })
-		}
-		return d.report(), nil
-	})
+	exchange.Serve(w, r, func(m report) (report, error) { return d.respond(r.Context(), m), nil })
+}
+
+// respond records a region's report, and returns that of this one. A region that this one does not list yet gets a part
+// too. The other members cannot ask that region, so they get a copy of its report.
+func (d *Divider) respond(ctx context.Context, m report) report {
+	d.record(m)
+	if !m.Relayed && !slices.Contains(d.Regions.PeerIDs(), m.Region) {
+		ctx, cancel := context.WithTimeout(ctx, exchangeTimeout/4)
+		defer cancel()
+		m.Relayed = true
+		exchange.AskAll(d.Members, func(id string) (report, error) { return d.send(ctx, d.Members, id, m) })
+	}
+	return d.report()
 }
 
 // Abroad is lending.Config.Abroad.
