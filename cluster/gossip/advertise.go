@@ -14,7 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
 )
 
-// awaitAdvertised resolves this node's advertised address, and retries until it succeeds. It fails only if ctx is canceled.
+// awaitAdvertised resolves this node's advertised address, and retries until it succeeds or ctx is canceled.
 func (v *View) awaitAdvertised(ctx context.Context, known map[netip.AddrPort]time.Time) (netip.AddrPort, error) {
 	for {
 		at, err := v.advertised(ctx, known)
@@ -28,8 +28,9 @@ func (v *View) awaitAdvertised(ctx context.Context, known map[netip.AddrPort]tim
 	}
 }
 
-// advertised returns the node's gossip address. That is a loopback address only while all seeds and known members are on
-// this machine. Debian's /etc/hosts gives a machine's own name the address 127.0.1.1, at which a peer reaches only itself.
+// advertised returns the node's gossip address. That is a loopback address only while all seeds and known members
+// are on this machine. Debian's /etc/hosts gives a machine's own name the address 127.0.1.1, at which a peer reaches
+// only itself.
 func (v *View) advertised(ctx context.Context, known map[netip.AddrPort]time.Time) (netip.AddrPort, error) {
 	found, err := v.lookUp(ctx, v.ownEndpoint())
 	if err != nil {
@@ -46,8 +47,8 @@ func (v *View) advertised(ctx context.Context, known map[netip.AddrPort]time.Tim
 		case v.mayReplaceLoopback():
 			return netip.AddrPortFrom(source, found[0].Port()), nil
 		default:
-			return netip.AddrPort{}, fmt.Errorf("AQUIFER_CLUSTER_SELF_ADDR and the gossip address must not be on loopback, "+
-				"because %s is on another machine, got %s and %s", other, v.cfg.Self.Address, found[0])
+			return netip.AddrPort{}, fmt.Errorf("AQUIFER_CLUSTER_SELF_ADDR and the gossip address must not be on "+
+				"loopback, because %s is on another machine, got %s and %s", other, v.cfg.Self.Address, found[0])
 		}
 	}
 	return found[0], nil
@@ -90,7 +91,7 @@ func (s *session) needsAnotherAddress() bool {
 	defer s.mu.Unlock()
 	for id, p := range s.seen {
 		if _, remote := s.v.deps.Source(p.addr.Addr()); remote {
-			s.v.deps.Logger.Info("rejoining without the loopback address, because a member is on another machine", "member", id)
+			s.v.deps.Logger.Info("rejoining at an address that another machine can reach", "member", id)
 			return true
 		}
 	}

@@ -61,8 +61,8 @@ type Deps struct {
 	Network Network
 	// Resolve returns the addresses of a host name.
 	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
-	// Source returns this machine's address on the route to another machine, and false for any other address. The default
-	// for a Network that is not the real one finds no route.
+	// Source returns this machine's address on the route to another machine, and false for any other address.
+	// The default for a Network that is not the real one finds no route.
 	Source func(to netip.Addr) (netip.Addr, bool)
 	Logger *slog.Logger
 	// Registerer registers the metrics; nil disables them.

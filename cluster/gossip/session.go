@@ -64,7 +64,7 @@ type peer struct {
 }
 
 // runSession runs one session. again is true if the node should start another, because it has yielded in an ID conflict
-// or needs another address. known holds member addresses from earlier sessions, and runSession adds those that it learns.
+// or needs another address. known holds member addresses from earlier sessions, and gets those of this one.
 func (v *View) runSession(ctx context.Context, known map[netip.AddrPort]time.Time) (again bool, err error) {
 	at, err := v.awaitAdvertised(ctx, known)
 	if err != nil {

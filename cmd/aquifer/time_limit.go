@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// A command that has received nothing for readyInterval sends GET /ready, and gives the node readyTimeout to respond.
+	// A command that has received nothing for readyInterval sends GET /ready, and waits readyTimeout for it.
 	readyInterval = 5 * time.Second
 	readyTimeout  = 10 * time.Second
 	// maxNodeWait limits a wait without progress at a node that does respond. The slowest requests, and a restart, take
@@ -54,7 +54,7 @@ func (t limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// isFrozen reports whether a probe times out. A refused probe does not count: a stopping node still finishes its requests.
+// isFrozen reports whether a probe times out. A refusal does not count: a stopping node still finishes its requests.
 func (t limitedTransport) isFrozen(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, errNoResponse)
 	defer cancel()

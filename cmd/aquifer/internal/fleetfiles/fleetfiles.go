@@ -124,7 +124,7 @@ func (f *Fleet) Replicates() bool { return get(f.Nodes[0].env, "AQUIFER_REPLICAT
 func (f *Fleet) createFiles() {
 	name := strings.ToLower(rand.Text()[:12])
 	if f.isNew && len(f.usedIDs) > len(f.Nodes) {
-		f.notef("No earlier node's file is left to copy, so the fleet has a new AQUIFER_FLEET_NAME and none of your edits.")
+		f.notef("No node's file was left to copy, so the fleet has a new AQUIFER_FLEET_NAME and none of your edits.")
 	}
 	for _, n := range f.Nodes {
 		switch {

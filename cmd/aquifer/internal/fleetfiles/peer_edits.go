@@ -125,7 +125,9 @@ func (f *Fleet) listenAddress(n, peer *Node, name string, offset int) string {
 }
 
 func (f *Fleet) sharesMachine(n *Node) bool {
-	return slices.ContainsFunc(f.Nodes, func(p *Node) bool { return p.ID != n.ID && (p.host == n.host || isLoopback(p.host)) })
+	return slices.ContainsFunc(f.Nodes, func(p *Node) bool {
+		return p.ID != n.ID && (p.host == n.host || isLoopback(p.host))
+	})
 }
 
 // seeds returns the gossip addresses of a region's nodes, at the ports in their files.

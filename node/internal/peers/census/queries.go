@@ -190,7 +190,9 @@ func (t *Table) AcceptedInRegion(id job.ID) bool {
 // CheckAbsent returns a fault if a former member, or a node of a region that is asleep, may have a job.
 func (t *Table) CheckAbsent(ctx context.Context, id job.ID, asleep func(region string) bool) error {
 	if !t.Learned(ctx) {
-		return &fault.Error{Kind: fault.Unavailable, Detail: "the node does not know its cluster yet", RetryAfter: time.Second}
+		return &fault.Error{
+			Kind: fault.Unavailable, Detail: "the node does not know its cluster yet", RetryAfter: time.Second,
+		}
 	}
 	present := t.Members.PeerIDs()
 	alone := len(present) == 0 && id.NodeTag() != job.TagOf(t.ID)
