@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -31,7 +32,8 @@ func TestFleetNameIsPartOfEachPrefix(t *testing.T) {
 func TestInvalidFleetNameIsRejected(t *testing.T) {
 	for _, name := range []string{"a:b", "{a}", "a*", "a b", "é", "ws", strings.Repeat("a", 65)} {
 		_, _, err := FromEnv([]string{"AQUIFER_FLEET_NAME=" + name}, "host")
-		if err == nil || !strings.Contains(err.Error(), "AQUIFER_FLEET_NAME must be") || !strings.Contains(err.Error(), name) {
+		text := fmt.Sprint(err)
+		if !strings.Contains(text, "AQUIFER_FLEET_NAME must be") || !strings.Contains(text, name) {
 			t.Errorf("%q: got %v", name, err)
 		}
 	}

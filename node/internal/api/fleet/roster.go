@@ -153,7 +153,8 @@ func (r *Roster) renew(ctx context.Context, conn *link.Link, entry string) error
 	other := r.firstOverlapping(reply[1:])
 	previous := r.other.Swap(other)
 	if other != nil && previous == nil {
-		r.Logger.Warn("another fleet uses this fleet's key names in Valkey; give one of them its own AQUIFER_FLEET_NAME",
+		r.Logger.Warn("another fleet uses this fleet's key names in Valkey; "+
+			"give one of them its own AQUIFER_FLEET_NAME",
 			"node", other.Node, "address", other.Address)
 	}
 	return nil
@@ -191,5 +192,6 @@ func (r *Roster) Diagnose(f *fleetwire.Findings) {
 	}
 	f.Faultf("Another fleet uses this fleet's key names in Valkey, so each can mistake the other's jobs and chats for "+
 		"its own. Its node %s shares no secret with this fleet. Stop one of the fleets, and start all of its nodes "+
-		"with a new name in AQUIFER_FLEET_NAME. Its transcripts do not move, so read docs/operate/valkey.md first.", node)
+		"with a new name in AQUIFER_FLEET_NAME. Its transcripts do not move, "+
+		"so read docs/operate/valkey.md first.", node)
 }
