@@ -20,6 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fleetstate"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -178,6 +179,7 @@ func (w *limitWiring) addTotals() {
 	c := lending.Config{SelfID: d.SelfID, Limits: w.jobs.targets, Peers: noLenders{}, Owned: w.ownedLimits, Logger: w.deps.Logger}
 	if cluster := w.peers.cluster; cluster != nil {
 		d.Unreachable = cluster.ProbeFailed
+		d.Joining = func() bool { return w.peers.state.Wait() >= fleetstate.ForMembers }
 		d.LookupIP = w.deps.LookupIP
 		c.Peers = membership.Lenders{Cluster: cluster}
 	}
@@ -192,6 +194,7 @@ func (w *limitWiring) addTotals() {
 	}
 	d.Update()
 	leases := lending.New(c)
+	w.jobs.targets.Watch(leases.Watcher)
 	f := feature{Name: "leases", Run: leases.Run}
 	if w.peers.cluster != nil {
 		f.Routes = peerRoute(lending.Path, leases)

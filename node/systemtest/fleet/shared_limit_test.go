@@ -3,7 +3,6 @@ package fleet_test
 import (
 	"fmt"
 	"net/http"
-	"strings"
 	"testing"
 	"time"
 
@@ -128,9 +127,6 @@ func TestSharedLimitIsReported(t *testing.T) {
 		}
 		if rps, slots := r.Node.Gauge("aquifer_target_rps_configured"), r.Node.Gauge("aquifer_target_max_concurrent"); rps < 10 || slots < 1 {
 			t.Errorf("the gauges are at %v and %v", rps, slots)
-		}
-		if log := strings.Join(r.Node.Log(), "\n"); !strings.Contains(log, "max_concurrent is shared by more nodes than it has") {
-			t.Errorf("no warning in\n%s", log)
 		}
 		// An override applies only to the node that receives it.
 		r.Override(http.MethodPut, "/targets/target.test/limits", `{"rps": 24}`)

@@ -1,6 +1,7 @@
 package fleet_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -24,7 +25,7 @@ import (
 type totalsPlan struct {
 	sizes    []int // of the regions, whose nodes are ord-1, ord-2, ams-1 and so on
 	file     string
-	ownFiles map[string]string // by region, in place of file
+	ownFiles map[string]string // by region or by node, in place of file
 	gossip   bool
 	// firstOnly lists only each region's first node, as behind a load balancer.
 	firstOnly bool
@@ -70,10 +71,7 @@ func playTotals(t *testing.T, p totalsPlan, play func(*testing.T, *totalsFleet))
 
 func (f *totalsFleet) configure(n *nodetest.Node, p totalsPlan, path string) {
 	region := fixture.RegionOfNode(n.Name)
-	file, own := p.ownFiles[region]
-	if !own {
-		file = p.file
-	}
+	file := cmp.Or(p.ownFiles[n.Name], p.ownFiles[region], p.file)
 	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 		f.t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
+	"github.com/aquifer-fleet/aquifer/node/systemtest/internal/fixture"
 )
 
 // totalsDraw is a generated fleet with one limit.
@@ -30,6 +31,11 @@ func drawTotals(r *rand.Rand) totalsDraw {
 	for range []int{1, 2, 2, 2, 3, 3}[r.IntN(6)] {
 		d.sizes = append(d.sizes, 1+r.IntN(4))
 	}
+	if nodes := d.nodes(); nodes > 1 && r.IntN(2) == 0 {
+		d.slots = 1 + r.IntN(nodes-1)
+		d.takes = []time.Duration{5, 50, 300, 2000}[r.IntN(4)] * time.Millisecond
+		d.rps = min(d.rps, 40)
+	}
 	d.gossip = r.IntN(2) == 0
 	d.firstOnly = r.IntN(2) == 0
 	d.latency = time.Duration(5+r.IntN(116)) * time.Millisecond
@@ -39,6 +45,13 @@ func drawTotals(r *rand.Rand) totalsDraw {
 		d.file = fmt.Sprintf("routes: {api: {url: 'http://api.test', api: http, %s}}", limits)
 	}
 	return d
+}
+
+func (d totalsDraw) nodes() (count int) {
+	for _, size := range d.sizes {
+		count += size
+	}
+	return count
 }
 
 // capacity is the number of requests a second that the limits allow.
@@ -57,7 +70,7 @@ func (d totalsDraw) load(f *totalsFleet, n *nodetest.Node, heavy bool) (stop fun
 	if d.route {
 		return f.callRoute(n, open, pause)
 	}
-	return f.submitJobs(n, f.api, min(open, int(d.capacity())), pause)
+	return f.submitJobs(n, f.api, min(open, max(int(d.capacity()), d.slots+1)), pause)
 }
 
 // TOTALS_SEEDS=100-149 plays other seeds.
@@ -79,7 +92,7 @@ func TestGeneratedFleetsKeepATotal(t *testing.T) {
 // play changes the load of all nodes at random, and then leaves one region busy.
 func (d totalsDraw) play(t *testing.T, f *totalsFleet, r *rand.Rand) {
 	f.respondAfter(d.takes)
-	for range 4 {
+	for round := range 4 {
 		var stops []func()
 		for _, n := range f.nodes {
 			if kind := r.IntN(4); kind < 2 {
@@ -90,10 +103,13 @@ func (d totalsDraw) play(t *testing.T, f *totalsFleet, r *rand.Rand) {
 		for _, stop := range stops {
 			stop()
 		}
+		if round == 2 && d.slots < len(f.nodes) {
+			f.restartAny(r)
+		}
 	}
-	f.Until(time.Minute, "the backlogs have ended", func() bool {
+	f.Until(5*time.Minute, "the backlogs have ended", func() bool {
 		all := f.api.Requests()
-		return len(all) == 0 || time.Since(all[len(all)-1].At) > d.takes+time.Second
+		return len(all) == 0 || time.Since(all[len(all)-1].At) > d.takes+4*time.Second
 	})
 	busy := f.in(totalsRegions[r.IntN(len(d.sizes))])
 	for _, i := range r.Perm(len(busy))[:1+r.IntN(len(busy))] {
@@ -106,9 +122,43 @@ func (d totalsDraw) play(t *testing.T, f *totalsFleet, r *rand.Rand) {
 	if share < 0.85 {
 		t.Error("the lone busy region got less than 85 % of the limit")
 	}
-	if most > d.rps+len(f.nodes) || open > d.slots+len(f.nodes) {
-		t.Errorf("the target got more than its limit and a request for each of %d nodes", len(f.nodes))
+	if most > d.rps+len(f.nodes) {
+		t.Errorf("the target got more than its rate and a request for each of %d nodes", len(f.nodes))
 	}
+	if open > d.slots {
+		t.Errorf("the target got more requests at once than its limit: %q", firstExcess(f.api.Requests(), d.slots))
+	}
+}
+
+// restartAny stops or kills a node, and starts it again after up to 12 s.
+func (f *totalsFleet) restartAny(r *rand.Rand) {
+	n := f.nodes[r.IntN(len(f.nodes))]
+	graceful, away := r.IntN(2) == 0, time.Duration(r.IntN(12_000))*time.Millisecond
+	if graceful {
+		n.Stop()
+	} else {
+		n.Kill(nodetest.ProcessDeath)
+	}
+	f.t.Logf("%s is away for %v from %s; graceful: %v", n.Name, away, time.Now().Format(time.StampMilli), graceful)
+	time.Sleep(away)
+	n.Start()
+	time.Sleep(fixture.SharesKnownAfter)
+}
+
+// firstExcess describes the first requests of which more than slots were open at once.
+func firstExcess(requests []nodetest.Request, slots int) (open []string) {
+	for last, r := range requests {
+		open = nil
+		for _, q := range requests[:last+1] {
+			if q.AnsweredAt.After(r.At) {
+				open = append(open, q.Header.Get("X-Aqueduct-Node-Id")+" "+q.At.Format(time.StampMilli))
+			}
+		}
+		if len(open) > slots {
+			return open
+		}
+	}
+	return nil
 }
 
 func mostInASecond(requests []nodetest.Request) (most int) {

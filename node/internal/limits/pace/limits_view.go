@@ -40,9 +40,13 @@ const (
 // Limits returns the limits in force at now.
 func (b *Budget) Limits(now time.Time) Limits {
 	k := &b.learned
+	rps, slots := b.keptRPS(), b.keptSlots()
+	if b.lent.turns != nil { // the slot changes hands too often to show who has it
+		rps, slots = b.settings.RPS, max(slots, 1)
+	}
 	l := Limits{
-		RPS:           level(b.keptRPS(), now, &k.rate, &k.load, &k.slowStartRate),
-		MaxConcurrent: level(float64(b.keptSlots()), now, &k.concurrency),
+		RPS:           level(rps, now, &k.rate, &k.load, &k.slowStartRate),
+		MaxConcurrent: level(float64(slots), now, &k.concurrency),
 		SlowStart:     k.startsSlowly(&b.settings),
 		AccountQueue:  k.accountQueue,
 	}

@@ -20,20 +20,34 @@ type Loan struct {
 	Unavailable int
 	// Usable, unless 0, replaces the concurrency limit in all but estimates, because the caller finds a slot for each job.
 	Usable int
+	// Watcher, unless nil, is called when new settings leave too many dispatches in flight. With Scarce, it is also called
+	// when a dispatch ends, and when one finds that the node has no slot at all.
+	Watcher Watcher
+	Scarce  bool
+}
+
+// Watcher follows the use of slots that other nodes may need. Its values must be comparable.
+type Watcher interface {
+	// SlotsChanged must not block, because the caller holds locks.
+	SlotsChanged()
 }
 
 // lentPart is the part of a node's share that other nodes may be using.
 type lentPart struct {
 	rate, cost float64 // fractions below 1
 	slots      int
-	unknown    bool // any part may be lent
-	usable     int  // Loan.Usable
+	unknown    bool    // any part may be lent
+	usable     int     // Loan.Usable
+	turns      Watcher // nil unless Loan.Scarce
 }
 
 // lent returns the part of this node's share that is lent.
 func (s Settings) lent() lentPart {
 	loan := s.Parts.Loan
 	l := lentPart{unknown: loan.Hold, slots: loan.Unavailable, usable: loan.Usable}
+	if loan.Scarce {
+		l.turns = loan.Watcher
+	}
 	if s.Parts.RPS > 1 {
 		l.rate = max(-loan.Shares, 0)
 	}
@@ -44,6 +58,13 @@ func (s Settings) lent() lentPart {
 		l.slots += max(-loan.Slots, 0)
 	}
 	return l
+}
+
+// reportTurn calls the Watcher if the nodes take turns at the slots.
+func (l *lentPart) reportTurn() {
+	if l.turns != nil {
+		l.turns.SlotsChanged()
+	}
 }
 
 // keptRPS returns the configured rate without the lent part.

@@ -43,19 +43,28 @@ func (b *Budget) Configure(s Settings) {
 	} else if b.adaptive == nil {
 		b.adaptive = new(adaptive.Limits)
 	}
+	if w := s.Parts.Loan.Watcher; w != nil && b.Excess() > 0 {
+		w.SlotsChanged()
+	}
 }
 
 // Wait returns the time until the next dispatch may start; 0 means now. ok is false if the concurrency limit is reached, and
 // then only Done or Configure frees a slot. Wait does not modify the budget.
 func (b *Budget) Wait(now time.Time) (wait time.Duration, ok bool) {
-	if b.inFlight >= b.usableSlots() {
+	if b.FreeSlots() <= 0 {
 		return 0, false
 	}
 	return b.starts.Wait(b.usableRate(), now), true
 }
 
 // FreeSlots returns the number of dispatches that the concurrency limit has room for. It ignores PlainLimit.
-func (b *Budget) FreeSlots() int { return b.usableSlots() - b.inFlight }
+func (b *Budget) FreeSlots() int {
+	slots := b.usableSlots()
+	if slots == 0 {
+		b.lent.reportTurn()
+	}
+	return slots - b.inFlight
+}
 
 // Room returns the number of dispatches that may start now.
 func (b *Budget) Room(now time.Time) int {
@@ -141,6 +150,7 @@ func (b *Budget) begin(now time.Time) {
 func (b *Budget) Done(s Signal, now time.Time) (opened BreakerKind) {
 	b.touch(now)
 	b.inFlight = max(b.inFlight-1, 0)
+	b.lent.reportTurn()
 	b.advance(now)
 	b.learned.observe(&s, now, b.settings.HintTTL)
 	if s.Status != 0 && !s.Down {

@@ -32,10 +32,12 @@ const (
 
 // lent is a lease that this node has granted.
 type lent struct {
-	amount   Amount // the most that the borrower may be using
-	until    time.Time
-	sequence int64
-	need     need // in the borrower's last request
+	amount    Amount // the most that the borrower may be using
+	until     time.Time
+	sequence  int64
+	need      need // in the borrower's last request
+	wantsTurn bool
+	orphans   int // the part of amount.Slots that the borrower has never been granted
 }
 
 // lendable returns the largest part of its rate that a node lends.
@@ -59,6 +61,12 @@ func (r *request) need(c claim) need {
 	return localNeed
 }
 
+// divides reports whether the sender has a part in the slots of a limit, for which this node has these terms.
+func (r *request) divides(t Terms) bool {
+	hasSlots := t.MaxConcurrent > 0 || t.Backends != 0
+	return hasSlots && (r.Region == "" || t.Regions > 1)
+}
+
 // lend records what a borrower holds of one limit and returns the new grant. The caller holds l.mu.
 func (l *Leases) lend(req *request, c claim, now time.Time) Amount {
 	a := l.account(c.Key)
@@ -72,6 +80,13 @@ func (l *Leases) lend(req *request, c claim, now time.Time) Amount {
 	if c.Terms != terms || terms == (Terms{}) {
 		lease.need = noNeed
 	}
+	if req.divides(terms) { // a slot is the same under any terms
+		lease.wantsTurn = c.WantTurn && terms.MaxConcurrent > 0 && !l.holding
+		if c.Orphans > 0 {
+			lease.orphans = min(c.Orphans, max(l.cfg.Limits.Gained(c.Key), a.lent[id].orphans))
+			c.Holding.Slots += lease.orphans
+		}
+	}
 	var grant Amount
 	if lease.need != noNeed && !l.holding {
 		grant = a.offer(id, lease.need, l.spareFor(c, lease.need, now))
@@ -81,16 +96,16 @@ func (l *Leases) lend(req *request, c claim, now time.Time) Amount {
 	a.lent[id] = lease
 	l.settle(c.Key, a, now)
 	if grant == (Amount{}) {
-		return grant
+		return a.grantTurn(id, grant, now)
 	}
 	// A job may have started before the lower limits applied.
-	if left := l.spareFor(c, lease.need, now); left.Shares < grant.Shares || left.Slots < grant.Slots {
+	if left := l.spareFor(c, lease.need, now); left.Shares < grant.Shares || max(left.Slots, 0) < grant.Slots {
 		grant = Amount{}
 		lease.amount = c.Holding
 		a.lent[id] = lease
 		l.settle(c.Key, a, now)
 	}
-	return grant
+	return a.grantTurn(id, grant, now)
 }
 
 // spareFor returns what this node can lend to all borrowers like that of a claim together.
@@ -102,16 +117,29 @@ func (l *Leases) spareFor(c claim, n need, now time.Time) Amount {
 		}
 		return l.accounts[c.Key].unused(c.Terms, d)
 	}
-	spare := Amount{Lendable, c.Terms.slots()}
+	spare := Amount{Lendable, c.Terms.Slots()}
 	if c.Owner {
 		spare.Shares = c.Terms.lendable()
 	}
-	keepsSlot := n == foreignNeed && (c.Terms.Local.KeepsSlot || l.owned[c.Key])
+	keepsSlot := n == foreignNeed && !c.Terms.Local.Scarce && (c.Terms.Local.KeepsSlot || l.owned[c.Key])
 	keepsSlot = keepsSlot || n == standbyNeed && c.Terms.Local.Lenient && spare.Slots >= manySlots
 	if keepsSlot || !c.WantLastSlot {
 		spare.Slots--
 	}
 	return spare
+}
+
+// recallStandby prompts the owners of routes that hold a lease on standby, if this node or another borrower needs it.
+func (l *Leases) recallStandby(key Key, a *account, now time.Time) {
+	isNeeded := !idle(a.current, now)
+	for _, lease := range a.lent {
+		isNeeded = isNeeded || lease.need > standbyNeed
+	}
+	for id, lease := range a.lent {
+		if isNeeded && lease.need == standbyNeed && lease.amount != (Amount{}) {
+			l.prompt(id, key)
+		}
+	}
 }
 
 // idle reports whether the node has no current use for a limit.
@@ -134,7 +162,7 @@ func (a *account) unused(t Terms, d queue.Demand) Amount {
 	if d.Waiting || !t.Local.Partial || span < idleAfter {
 		return Amount{}
 	}
-	spare := Amount{Lendable, max(t.slots()-2*d.InFlight-1, 0)}
+	spare := Amount{Lendable, max(t.Slots()-2*d.InFlight-1, 0)}
 	if t.RPS > 0 {
 		rate := float64(a.demand.Started-a.started[0]+1) / span.Seconds()
 		share := t.RPS / float64(t.Nodes*max(t.Regions, 1))
@@ -145,7 +173,7 @@ func (a *account) unused(t Terms, d queue.Demand) Amount {
 
 // usesOwnShare reports whether the node's traffic might wait if it had no leases.
 func (a *account) usesOwnShare(now time.Time) bool {
-	return !idle(a.demand, now) && (a.demand.InFlight >= a.terms.slots() || a.unused(a.terms, a.demand).Shares == 0)
+	return !idle(a.demand, now) && (a.demand.InFlight >= a.terms.Slots() || a.unused(a.terms, a.demand).Shares == 0)
 }
 
 // offer returns a borrower's equal part of spare, as far as other borrowers do not hold that part.
@@ -161,7 +189,7 @@ func (a *account) offer(borrower string, n need, spare Amount) Amount {
 		case lease.need == n:
 			borrowers++
 		}
-		taken = taken.plus(lease.amount)
+		taken = taken.plus(a.lentTo(id))
 	}
 	return Amount{
 		Shares: max(min(spare.Shares/float64(borrowers), spare.Shares-taken.Shares), 0),

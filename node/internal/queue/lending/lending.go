@@ -11,10 +11,14 @@
 // The owner of a route gets all of its calls, so it asks even while none waits. It also takes the share of a peer that refuses
 // connections. That peer's process is gone, and the third rule covers the next one.
 //
-// A node that joins gets a share that the requests in flight of the others may still occupy. They report those slots as borrowed.
+// A node that joins, or gains slots otherwise, gets a share that the requests in flight of the others may still occupy. They
+// report those requests as orphans, and it counts their slots as lent.
+//
+// A limit with fewer slots than nodes is scarce. Some nodes then own no slot, and all take turns: see turns.go.
 //
 // If a limit covers several regions, a node also borrows from their nodes, through whichever node of the region it
-// reaches. A lender serves its own region first, and each region keeps one slot, so no request waits for another region.
+// reaches. A lender serves its own region first, and each region keeps one slot, so no request waits for another region,
+// unless the limit is scarce.
 //
 // See docs/operate/shared-limits.md.
 package lending
@@ -23,10 +27,12 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"sync"
 	"time"
 
-	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 )
@@ -73,14 +79,30 @@ type Terms struct {
 
 // Local is the part of Terms on which two nodes need not agree.
 type Local struct {
-	Slots     int  // the node's share of the concurrency limit; 0 means an equal share, rounded down
+	Slots     int  // the node's share of the concurrency limit; unless Scarce, 0 means an equal share, rounded down
 	Lenient   bool // only reachable nodes have a share, and a starting node sends at once
 	Partial   bool // the node's use can be measured in requests, so it can lend while it is not idle
 	KeepsSlot bool // the node holds the slot that its region never lends
+	Scarce    bool // some nodes have no slot
+	// Reachable is the number of equal shares of a Scarce limit whose nodes are not missing.
+	Reachable int
 }
 
-// slots returns one node's share of the concurrency limit.
-func (t Terms) slots() int { return cmp.Or(t.Local.Slots, max(t.MaxConcurrent/max(t.Nodes, 1), 1)) }
+// Slots returns this node's share of the concurrency limit.
+func (t Terms) Slots() int {
+	if t.Local.Scarce || t == (Terms{}) {
+		return t.Local.Slots
+	}
+	return cmp.Or(t.Local.Slots, max(t.MaxConcurrent/max(t.Nodes, 1), 1))
+}
+
+// leastSlots returns the smallest share of the concurrency limit that a member has.
+func (t Terms) leastSlots() int {
+	if t.MaxConcurrent == 0 {
+		return t.Slots()
+	}
+	return t.MaxConcurrent / (t.Nodes * max(t.Regions, 1))
+}
 
 // Amount is a part of a shared limit.
 type Amount struct {
@@ -94,12 +116,18 @@ func (a Amount) plus(b Amount) Amount { return Amount{a.Shares + b.Shares, a.Slo
 type Balance struct {
 	Terms          Terms
 	Borrowed, Lent Amount
+	// The fields below are zero unless the limit is scarce. Excess is that of the node's Demand. With NoTurns, the node
+	// keeps a slot and its share of the rate.
+	Excess  int
+	NoTurns bool
 }
 
 // Limits gives access to the node's shared limits.
 type Limits interface {
 	// Terms returns the current terms of a limit, or the zero Terms if the limit cannot be lent.
 	Terms(Key) Terms
+	// Gained returns the slots that the node has got lately, so that requests of other nodes may occupy them.
+	Gained(Key) int
 	// Waiting returns the shared limits for which jobs wait.
 	Waiting() []Key
 	// Demand returns the node's current use of a limit.
@@ -141,12 +169,15 @@ type Leases struct {
 	cfg     Config
 	started time.Time
 
+	wake    chan struct{} // capacity 1; a limit was noticed, or a claim is due
+	noticed sync.Map      // has the Key of each limit to settle before the next tick; a queue adds one with its locks held
+
 	mu       sync.Mutex // guards the fields below; it is held during calls to Limits
 	holding  bool       // leases of the previous process may still be in use
 	accounts map[Key]*account
 	peers    map[string]*peer
-	listedAt map[string]time.Time // when each peer joined the member list
-	owned    map[Key]bool         // the latest result of Config.Owned, without the limits that cannot be lent
+	sequence int64        // of the latest requests
+	owned    map[Key]bool // the latest result of Config.Owned, without the limits that cannot be lent
 }
 
 // account holds the leases on one limit.
@@ -159,6 +190,17 @@ type account struct {
 	borrowed  map[string]*borrowed // by lender
 	lent      map[string]lent      // by borrower
 	applied   Balance
+	current   queue.Demand // when the account was last settled
+	orphans   int          // see claim.Orphans
+	turn      turn         // at this node's slot
+
+	// Only a scarce limit has the fields below.
+
+	starved      bool      // work waits, and the node has no slot
+	askedForTurn bool      // a lender may still count this node among those that want one
+	usedUntil    time.Time // linger after the node last had work
+	lenderSeenAt time.Time // when a peer with a slot last responded, or the node last had no reason to look for one
+	v0130Until   time.Time
 }
 
 // New returns Leases for a starting node, and holds the node's shared limits until Run releases them.
@@ -166,25 +208,57 @@ func New(cfg Config) *Leases {
 	cfg.Limits.HoldShared(true)
 	return &Leases{
 		cfg: cfg, started: time.Now(), holding: true,
-		accounts: map[Key]*account{}, peers: map[string]*peer{}, listedAt: map[string]time.Time{},
+		accounts: map[Key]*account{}, peers: map[string]*peer{}, wake: make(chan struct{}, 1),
 	}
+}
+
+// Watcher returns the pace.Watcher that reports the changes in the use of a limit.
+func (l *Leases) Watcher(key Key) pace.Watcher { return watcher{l, key} }
+
+type watcher struct {
+	leases *Leases
+	key    Key
+}
+
+func (w watcher) SlotsChanged() {
+	w.leases.noticed.Store(w.key, nil)
+	chans.Notify(w.leases.wake)
 }
 
 // Run requests, renews and expires leases until ctx ends. It always returns nil.
 func (l *Leases) Run(ctx context.Context) error {
+	defer l.dropBorrowed()
 	var requests sync.WaitGroup
-	ctxtime.Every(ctx, tick, func(ctx context.Context) {
-		for _, req := range l.advance(time.Now()) {
+	defer requests.Wait()
+	ticks := time.NewTicker(tick)
+	defer ticks.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticks.C:
+			l.advance(time.Now())
+		case <-l.wake:
+			l.settleNoticed(time.Now())
+		}
+		for _, req := range l.dueRequests(time.Now()) {
 			requests.Go(func() { l.ask(ctx, req) })
 		}
-	})
-	requests.Wait()
-	l.dropBorrowed()
-	return nil
+	}
 }
 
-// advance updates all accounts and returns the requests that are due.
-func (l *Leases) advance(now time.Time) []request {
+func (l *Leases) settleNoticed(now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for noticed := range l.noticed.Range {
+		l.noticed.Delete(noticed)
+		key, _ := noticed.(Key)
+		l.settle(key, l.account(key), now)
+	}
+}
+
+// advance updates all accounts at a tick.
+func (l *Leases) advance(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.holding && now.Sub(l.started) >= lenderTerm {
@@ -203,21 +277,20 @@ func (l *Leases) advance(now time.Time) []request {
 			l.owned[key] = true
 		}
 	}
-	joined := l.joinedPeers(now)
+	l.listLenders()
 	for key, a := range l.accounts {
 		l.settle(key, a, now)
 		if a.terms != (Terms{}) {
-			a.observe(l.cfg.Limits.Demand(key))
-			a.occupySlots(joined, a.demand.Excess)
+			a.observe(a.current)
+			l.recallStandby(key, a, now)
 		}
 		if l.owned[key] && a.usesOwnShare(now) {
 			a.needUntil = now.Add(linger)
 		}
-		if len(a.borrowed) == 0 && len(a.lent) == 0 && !now.Before(a.wantUntil) {
+		if a.isEmpty(now) {
 			delete(l.accounts, key)
 		}
 	}
-	return l.dueRequests(now)
 }
 
 // account returns the account of a limit, and creates the account if needed.
@@ -230,29 +303,66 @@ func (l *Leases) account(key Key) *account {
 	return a
 }
 
-// settle ends the leases that are no longer valid and applies the remaining leases to the queues.
+// settle ends the leases that are no longer valid, passes the turn on, and applies the result to the queues.
 func (l *Leases) settle(key Key, a *account, now time.Time) {
-	b := Balance{Terms: l.cfg.Limits.Terms(key)}
+	a.expire(l.cfg.Limits.Terms(key), now)
+	a.current = l.cfg.Limits.Demand(key)
+	if a.terms.Local.Scarce {
+		a.noteUse(now)
+	}
+	hasTurns := a.passTurn(a.current, now)
+	b := Balance{Terms: a.terms, NoTurns: a.getsNoTurns(now)}
 	for _, lease := range a.borrowed {
-		if b.Terms != a.terms || !now.Before(lease.until) {
-			lease.granted = Amount{}
-		}
 		b.Borrowed = b.Borrowed.plus(lease.granted)
 	}
-	for id, lease := range a.lent {
-		if now.Before(lease.until) {
-			b.Lent = b.Lent.plus(lease.amount)
-		} else {
-			delete(a.lent, id)
+	for id := range a.lent {
+		b.Lent = b.Lent.plus(a.lentTo(id))
+	}
+	b.Lent.Shares = min(b.Lent.Shares, a.terms.lendable())
+	for range 2 { // the first round may change the excess
+		if a.terms.Local.Scarce {
+			b.Excess = a.current.Excess
+		}
+		if b != a.applied {
+			a.applied = b
+			l.cfg.Limits.SetBalance(key, b)
+			a.current = l.cfg.Limits.Demand(key)
 		}
 	}
-	a.terms = b.Terms
-	b.Lent.Shares = min(b.Lent.Shares, a.terms.lendable())
-	if b != a.applied {
-		a.applied = b
-		l.cfg.Limits.SetBalance(key, b)
+	if hasTurns {
+		l.announceTurn(key, a, now)
 	}
-	if len(a.borrowed) > 0 {
-		a.releaseSlots(l.cfg.Limits.Demand(key).Excess)
+	l.reportChanges(key, a, l.releaseSlots(key, a, now))
+}
+
+// expire ends the leases whose term is over. New terms end all that the node has borrowed.
+func (a *account) expire(terms Terms, now time.Time) {
+	for _, lease := range a.borrowed {
+		if terms != a.terms || !now.Before(lease.until) {
+			lease.granted = Amount{}
+			lease.until = now
+		}
 	}
+	maps.DeleteFunc(a.lent, func(_ string, lease lent) bool { return !now.Before(lease.until) })
+	if terms != a.terms || !now.Before(a.usedUntil) {
+		a.lenderSeenAt = now
+	}
+	a.terms = terms
+}
+
+// noteUse makes a node ask for a scarce limit without waiting for a tick.
+func (a *account) noteUse(now time.Time) {
+	if !idle(a.current, now) {
+		a.usedUntil = now.Add(linger)
+	}
+	if a.current.Waiting {
+		a.wantUntil = now.Add(linger)
+		a.needUntil = a.wantUntil
+	}
+}
+
+// isEmpty reports whether the account can be dropped.
+func (a *account) isEmpty(now time.Time) bool {
+	hasLeases := len(a.borrowed)+len(a.lent)+a.orphans > 0 || a.applied != Balance{Terms: a.terms}
+	return !hasLeases && !now.Before(a.wantUntil) && !now.Before(a.usedUntil)
 }

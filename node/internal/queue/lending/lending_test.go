@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -28,6 +27,7 @@ type fakeNode struct {
 	mu       sync.Mutex
 	terms    Terms
 	busy     bool
+	gained   int
 	owned    []Key
 	vanished []string
 	balance  Balance
@@ -61,6 +61,7 @@ func (n *fakeNode) current() Balance {
 }
 
 func (n *fakeNode) Demand(Key) queue.Demand { return queue.Demand{Waiting: n.busy} }
+func (n *fakeNode) Gained(Key) int          { return n.gained }
 func (n *fakeNode) HoldShared(bool)         {}
 func (n *fakeNode) PeerIDs() []string       { return []string{"peer"} }
 func (n *fakeNode) Vanished() []string      { return n.vanished }
@@ -198,24 +199,14 @@ func TestOnlyARoutesOwnerTakesTheSharesOfStoppedNodes(t *testing.T) {
 	}
 }
 
-func TestExcessSlotsAreBorrowedFromPeersThatJoin(t *testing.T) {
-	for name, c := range map[string]struct {
-		excess int
-		want   map[string]int
-	}{
-		"none":                    {0, map[string]int{"old": 3}},
-		"an old lease covers it":  {3, map[string]int{"old": 3}},
-		"part of a share":         {4, map[string]int{"old": 3, "new-1": 1}},
-		"at most a share of each": {20, map[string]int{"old": 3, "new-1": 3, "new-2": 3}},
-	} {
-		a := &account{terms: threeNodes, borrowed: map[string]*borrowed{"old": {slots: 3}}}
-		a.occupySlots([]string{"new-1", "new-2"}, c.excess)
-		got := make(map[string]int)
-		for id, lease := range a.borrowed {
-			got[id] = lease.slots
-		}
-		if !maps.Equal(got, c.want) {
-			t.Errorf("%s: borrowed %v, want %v", name, got, c.want)
+func TestOnlyGainedSlotsAreLentToOrphans(t *testing.T) {
+	n := &fakeNode{terms: threeNodes}
+	l := New(Config{SelfID: "self", Limits: n, Peers: n})
+	for i, step := range []struct{ gained, orphans, want int }{{0, 2, 0}, {3, 5, 3}, {0, 5, 3}, {0, 1, 1}, {0, 2, 1}, {0, 0, 0}} {
+		n.gained = step.gained
+		grantOf(l, int64(i+1), claim{Terms: threeNodes, Orphans: step.orphans})
+		if got := n.balance.Lent.Slots; got != step.want {
+			t.Errorf("step %d, %+v: %d slots are lent", i, step, got)
 		}
 	}
 }
@@ -228,7 +219,8 @@ func TestAnyNumberOfLimitsIsClaimedInRequestsOfBoundedSize(t *testing.T) {
 	n := &fakeNode{terms: threeNodes}
 	l := New(Config{SelfID: "self", Limits: n, Peers: n, Owned: func() []Key { return owned }})
 	claimed := 0
-	for _, req := range l.advance(time.Now()) {
+	l.advance(time.Now())
+	for _, req := range l.dueRequests(time.Now()) {
 		if err := req.check(); err != nil {
 			t.Error(err)
 		}

@@ -45,11 +45,18 @@ type claim struct {
 	// Owner reports that the borrower owns a route to the host, and Standby that it asks only for that reason.
 	Owner   bool `json:"owner,omitempty"`
 	Standby bool `json:"standby,omitempty"`
+	// WantTurn reports that the borrower has work, and no slot but the one that this lender may have granted.
+	WantTurn bool `json:"want_turn,omitempty"`
+	// Orphans counts the borrower's requests in flight whose slots have gone to a node that has not lent them.
+	Orphans int `json:"orphans,omitempty"`
+	// Prompt asks the receiver to send its own claim on the limit at once.
+	Prompt bool `json:"prompt,omitempty"`
 }
 
 // response has one grant for each claim, in order. A grant replaces the previous grant.
 type response struct {
 	Grants []Amount `json:"grants"`
+	Owned  []int    `json:"owned"` // for each claim, the lender's share of the slots
 }
 
 // invalid reports whether the amount cannot be a part of one node's share. That of a foreign lender may be
@@ -68,6 +75,9 @@ func (r *request) check() error {
 	for _, c := range r.Claims {
 		if c.Holding.invalid(r.Region != "") {
 			return fmt.Errorf("holding must be a part of one share, got %+v", c.Holding)
+		}
+		if c.Orphans < 0 {
+			return fmt.Errorf("orphans must not be negative, got %d", c.Orphans)
 		}
 	}
 	return nil
@@ -94,12 +104,18 @@ func (l *Leases) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (l *Leases) respond(req *request) response {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	resp, now := response{Grants: make([]Amount, len(req.Claims))}, time.Now()
+	resp, now := response{Grants: make([]Amount, len(req.Claims)), Owned: make([]int, len(req.Claims))}, time.Now()
 	for i, c := range req.Claims {
 		if req.Region != "" {
 			resp.Grants[i] = l.lendAbroad(req, c, now)
 		} else {
 			resp.Grants[i] = l.lend(req, c, now)
+		}
+		if terms := l.accounts[c.Key].terms; req.divides(terms) {
+			resp.Owned[i] = terms.Slots()
+		}
+		if c.Prompt {
+			l.hurry(nodeID(req.Region, req.From), c.Key)
 		}
 	}
 	return resp

@@ -33,6 +33,8 @@ type Divider struct {
 	Members exchange.Peers
 	// Unreachable reports whether a member's latest probe has failed.
 	Unreachable func(id string) bool
+	// Joining, unless nil, reports whether the node still looks for its peers after its start.
+	Joining func() bool
 	// LookupIP is nil on a node that is alone.
 	LookupIP func(ctx context.Context, host string) ([]netip.Addr, error)
 
@@ -71,17 +73,27 @@ func (d *Divider) Run(ctx context.Context) error {
 
 // Update divides the totals anew if the members or the regions have changed. Calls must not overlap.
 func (d *Divider) Update() {
-	next := d.division(time.Now())
+	now := time.Now()
+	next := d.division(now)
+	isSettled := func(f formerSharers) bool { return !now.Before(f.until) }
 	p := d.Service.policy
 	p.mu.RLock()
-	before := p.division
+	differs, settles := !reflect.DeepEqual(p.division, next), slices.ContainsFunc(p.former, isSettled)
 	p.mu.RUnlock()
-	if !reflect.DeepEqual(before, next) {
-		d.Service.change(func(p *Policy) { p.division = next })
+	if !differs && !settles {
+		return
 	}
+	d.Service.change(func(p *Policy) {
+		p.former = slices.DeleteFunc(p.former, isSettled)
+		if differs {
+			p.keepSharers(now)
+			p.division = next
+		}
+	})
 }
 
 func (d *Divider) division(now time.Time) (next division) {
+	next.joining = d.Joining != nil && d.Joining() // before the members, so that they are complete if it is false
 	members := map[string]time.Time{}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -187,16 +199,19 @@ func (l *shareLog) update(now time.Time) {
 // shareAttrs returns the totals of an entry and the node's share of each, or nil. The caller holds p.mu.
 func (p *Policy) shareAttrs(key lending.Key) []any {
 	t := p.entry(key)
-	sum, terms := p.totalOf(key, t), p.terms(key)
+	sum, terms := p.totalOf(key, t), p.termsAmong(p.sharers(), key)
 	if sum == (total{}) || p.repeatsTarget(key) || p.nodes == 0 && t.Shared || sum.Backends != 0 && terms.Regions == 0 {
 		return nil
 	}
-	_, _, sum = p.regionsOf(key, t, sum)
+	sum = p.regionsOf(&p.division, key, t, sum).lowest
 	t.Metering.CostPerMinute = sum.CostPerMinute
 	own := pace.Settings{RPS: sum.RPS, MaxConcurrent: sum.MaxConcurrent, Metering: t.Metering, Parts: partsOf(terms)}.Own()
 	attrs := []any{"of", describe(key), "regions", max(terms.Regions, 1), "nodes", max(terms.Nodes, 1)}
 	if sum.RPS > 0 {
 		attrs = append(attrs, "rps", sum.RPS, "rps_share", own.RPS)
+	}
+	if terms.Local.Scarce {
+		own.MaxConcurrent = terms.Slots()
 	}
 	if sum.MaxConcurrent > 0 {
 		attrs = append(attrs, "max_concurrent", sum.MaxConcurrent, "max_concurrent_share", own.MaxConcurrent)

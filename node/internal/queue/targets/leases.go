@@ -1,6 +1,8 @@
 package targets
 
 import (
+	"cmp"
+
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/lending"
@@ -19,10 +21,43 @@ func (p *Policy) loan(key lending.Key, terms lending.Terms) pace.Loan {
 	if b.Terms != terms {
 		b.Borrowed = lending.Amount{}
 	}
-	return pace.Loan{
-		Shares: b.Borrowed.Shares - b.Lent.Shares, Slots: b.Borrowed.Slots - b.Lent.Slots,
-		Hold: p.holdShared && !terms.Local.Lenient,
+	loan := pace.Loan{Shares: b.Borrowed.Shares - b.Lent.Shares, Slots: b.Borrowed.Slots - b.Lent.Slots}
+	if terms.Local.Scarce {
+		loan = scarceLoan(b, terms)
 	}
+	loan.Hold = p.holdShared && !terms.Local.Lenient
+	return loan
+}
+
+// scarceLoan is loan for a limit with fewer slots than nodes. The rate and the cost budget go with the slots, because a
+// node without one cannot use them. Each node keeps a little, so that its limiter recovers between its turns.
+func scarceLoan(b lending.Balance, terms lending.Terms) pace.Loan {
+	own := terms.Slots()
+	usable := max(own-b.Lent.Slots, 0) + b.Borrowed.Slots
+	shares := b.Borrowed.Shares - b.Lent.Shares
+	if !b.NoTurns {
+		all := terms.Nodes * max(terms.Regions, 1)
+		held := float64((usable+b.Excess)*all) / float64(terms.MaxConcurrent)
+		shares = lending.Lendable * (min(held, float64(cmp.Or(terms.Local.Reachable, all))) - 1)
+	} else if own == 0 {
+		usable++
+	}
+	return pace.Loan{Shares: shares, Slots: usable - max(own, 1), Scarce: true}
+}
+
+// Watch sets the source of each limit's pace.Watcher.
+func (s *Service) Watch(watcher func(lending.Key) pace.Watcher) {
+	s.change(func(p *Policy) { p.watcher = watcher })
+}
+
+// Gained implements lending.Limits.
+func (s *Service) Gained(key lending.Key) int {
+	p := s.policy
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	terms := p.termsAmong(p.sharers(), key)
+	settled, _ := p.settledSlots(key, terms)
+	return terms.Slots() - settled
 }
 
 // KeysOf returns the limits of a target that may be lent.
@@ -116,8 +151,7 @@ func (s *Service) queueOf(receiver bool) *queue.Queue {
 	return s.jobs
 }
 
-// DividesSlots reports whether the nodes' shares of a target's concurrency limit add up to at most that limit.
+// DividesSlots reports whether the nodes divide a target's concurrency limit.
 func (s *Service) DividesSlots(host string) bool {
-	t := s.Terms(lending.Key{Host: host})
-	return t.MaxConcurrent >= max(t.Nodes, 1)*max(t.Regions, 1)
+	return s.Terms(lending.Key{Host: host}).MaxConcurrent > 0
 }

@@ -77,11 +77,16 @@ func (p *Policy) withOverride(host string, s pace.Settings) pace.Settings {
 	_, isPool := job.PoolOfHost(host)
 	coversHost := o.Scope != "" && !isPool
 	loan := s.Parts.Loan
+	ofSlots := loan
 	if o.MaxConcurrent > 0 {
 		s.MaxConcurrent = cmp.Or(own.MaxConcurrent, o.MaxConcurrent)
 		s.Parts.MaxConcurrent, s.Parts.Slots = own.Parts.MaxConcurrent, own.Parts.Slots
-		s.Parts.Loan = own.Parts.Loan
+		ofSlots = own.Parts.Loan
+		s.Parts.Loan = ofSlots
 		s.Parts.Loan.Shares = loan.Shares
+		if loan.Scarce && !ofSlots.Scarce { // the file's rate still goes around in turns
+			s.Parts.Loan.Scarce, s.Parts.Loan.Watcher = true, loan.Watcher
+		}
 		s.Adaptive, s.AdaptivePlain, s.Jobs.MaxConcurrent = false, false, 0
 		s.HostWide.MaxConcurrent = s.HostWide.MaxConcurrent || coversHost
 	}
@@ -90,6 +95,8 @@ func (p *Policy) withOverride(host string, s pace.Settings) pace.Settings {
 		s.HostWide.RPS = s.HostWide.RPS || coversHost
 	}
 	switch {
+	case ofSlots.Scarce && s.Parts.MaxConcurrent == s.Parts.RPS && (s.Parts.Cost <= 1 || s.Parts.Cost == s.Parts.RPS):
+		s.Parts.Loan.Shares = ofSlots.Shares // the rate goes with the slots
 	case o.RPS == 0, own.Parts.RPS == 1:
 	case s.Parts.Cost > 1: // the rate and the file's cost budget have one number of shares
 		s.Parts.Loan.Shares = min(loan.Shares, own.Parts.Loan.Shares)

@@ -59,11 +59,13 @@ type Policy struct {
 	overrides map[string]store.Override // by host
 	nodes     int                       // how many nodes divide the shared limits; 0 while the number is unknown
 	division  division
+	former    []formerSharers
 	listed    map[string]listedPool // by pool host
 	addresses addresses             // it has its own lock
 	changes   int                   // counts the changes of anything that decides a share
 
 	balances   map[lending.Key]lending.Balance // the shared limits with leases
+	watcher    func(lending.Key) pace.Watcher  // nil before Service.Watch
 	holdShared bool                            // nothing is sent to hosts with shared limits
 }
 
@@ -181,10 +183,14 @@ func (p *Policy) settings(key lending.Key, t Target) pace.Settings {
 		s.MaxConcurrent = cmp.Or(terms.MaxConcurrent, s.MaxConcurrent)
 		s.Parts = partsOf(terms)
 		s.Parts.Loan = p.loan(key, terms)
+		if p.watcher != nil && terms.MaxConcurrent > 0 {
+			s.Parts.Loan.Watcher = p.watcher(key)
+		}
 	} else if t.Shared {
 		s.Parts = p.divisors()
 		s.Parts.Loan = p.loan(key, terms)
 	}
+	s.Parts.Loan.Hold = s.Parts.Loan.Hold || p.mayLackSlot(key, t)
 	if t.ShareByUse {
 		s.Fairness = pace.ByUse
 	}

@@ -115,7 +115,7 @@ func (p *Policy) poolShare(id string) PoolShare {
 		return PoolShare{Nodes: 1, Rate: 1, Slots: 1, Adaptive: t.Adaptive, HoldWhileDown: t.HoldWhileDown}
 	}
 	key := lending.Key{Host: job.PoolHost(id)}
-	nodes, lenient := p.nodesOf(key, t)
+	nodes, lenient := p.nodesOf(p.sharers(), key, t)
 	s := PoolShare{Nodes: cmp.Or(nodes, unknownClusterSize), Rate: 1, Slots: 1, Adaptive: t.Adaptive, HoldWhileDown: t.HoldWhileDown}
 	if len(p.division.regions) > 0 {
 		p.addPublicShare(&s, key.Host)

@@ -22,6 +22,8 @@ const (
 	exchangeTimeout = 2 * time.Second
 	// respondingFor is how long after its last message a region lends, and keeps its part even if it is retired.
 	respondingFor = 2500 * time.Millisecond
+	// absentAfter is when a region that has never responded ranks last, so that it does not hold the only slot.
+	absentAfter = 5 * time.Second
 	// silentAfter is when any other region loses its part, except of Shared limits.
 	silentAfter = time.Minute
 )
@@ -107,7 +109,11 @@ func (d *Divider) sendingRegions(now time.Time) (sending []region) {
 		case silence >= silentAfter && !slices.Contains(listed, name):
 			delete(d.others, name)
 		case silence < respondingFor && r.totals != nil, !d.Retired(name):
-			sending = append(sending, region{name, name < d.Region, silence >= silentAfter, r.totals})
+			isAbsent := r.totals == nil && silence >= absentAfter
+			sending = append(sending, region{
+				name: name, before: name < d.Region && !isAbsent, silent: silence >= silentAfter,
+				nodes: len(r.members), totals: r.totals,
+			})
 		}
 	}
 	return sending

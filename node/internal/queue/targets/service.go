@@ -36,7 +36,6 @@ func (s *Service) Reload(targets, webhooks Targets) {
 		p.targets, p.webhooks, p.ports = targets, webhooks, newPortMismatches(targets)
 		p.listPools()
 	})
-	s.policy.warnIfTooFewSlots()
 }
 
 // change edits the policy under its lock, and applies the result to the queues.

@@ -2,7 +2,7 @@ package targets
 
 import (
 	"cmp"
-	"slices"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
@@ -19,19 +19,37 @@ func (p *Policy) divisors() pace.Parts {
 	return pace.Parts{RPS: n, MaxConcurrent: n, Cost: n}
 }
 
+// mayLackSlot reports whether a node that starts cannot tell yet that it owns a slot of a limit. The caller holds p.mu.
+func (p *Policy) mayLackSlot(key lending.Key, t Target) bool {
+	d := &p.division
+	if d.joining {
+		return p.totalOf(key, t).MaxConcurrent > 0
+	}
+	if !t.Shared || p.nodes > 0 || d.peers == 0 {
+		return false
+	}
+	seen := d.peers + 1
+	for _, r := range d.regions {
+		seen += r.nodes
+	}
+	return t.MaxConcurrent < seen
+}
+
 // SetNodes sets how many nodes divide the shared limits. Zero means that the number is unknown.
 func (s *Service) SetNodes(nodes int) {
 	p := s.policy
 	p.mu.Lock()
 	before := p.nodes
+	if before != nodes {
+		p.keepSharers(time.Now())
+	}
 	p.nodes = nodes
 	p.changes++
-	anyShared := len(p.sharedSlots()) > 0
+	anyShared := p.hasSharedEntry()
 	p.mu.Unlock()
 	if anyShared && before != nodes {
 		p.logger.Info("shared limits rebalanced", "nodes", nodes, "before", before)
 	}
-	p.warnIfTooFewSlots()
 	s.reconfigure(nil)
 }
 
@@ -39,7 +57,7 @@ func (s *Service) SetNodes(nodes int) {
 func (p *Policy) AwaitsShare() bool {
 	p.mu.RLock()
 	unknown, pools, listed := p.nodes == 0, p.pools, p.targets.Backends
-	anyShared := unknown && len(p.sharedSlots()) > 0
+	anyShared := unknown && p.hasSharedEntry()
 	p.mu.RUnlock()
 	return anyShared || unknown && pools != nil && pools.AnyBut(listed)
 }
@@ -58,43 +76,14 @@ func (p *Policy) shared(host string) *apiwire.Shared {
 	return &apiwire.Shared{Nodes: p.nodes, RPS: t.RPS, MaxConcurrent: t.MaxConcurrent}
 }
 
-// warnIfTooFewSlots logs the hosts whose shared max_concurrent is less than the number of nodes. Each node keeps at least
-// one slot, so the cluster can exceed such a limit.
-func (p *Policy) warnIfTooFewSlots() {
-	p.mu.RLock()
-	var short []string
-	for name, slots := range p.sharedSlots() {
-		if slots < p.nodes {
-			short = append(short, name)
-		}
-	}
-	nodes := p.nodes
-	p.mu.RUnlock()
-	if len(short) == 0 {
-		return
-	}
-	slices.Sort(short)
-	p.logger.Warn("max_concurrent is shared by more nodes than it has slots; each node may still have one request in flight",
-		"nodes", nodes, "of", short)
-}
-
-// sharedSlots returns the max_concurrent of each shared entry, keyed by the entry's name for the log. The caller holds p.mu.
-func (p *Policy) sharedSlots() map[string]int {
-	found := map[string]int{}
-	for kind, all := range map[string]Targets{"target": p.targets, "webhook receiver": p.webhooks} {
-		if all.Default.Shared {
-			found[kind+" any other"] = all.Default.MaxConcurrent
-		}
-		for host, t := range all.Hosts {
+// hasSharedEntry reports whether any entry has shared: true. The caller holds p.mu.
+func (p *Policy) hasSharedEntry() bool {
+	for _, entries := range []map[string]Target{p.targets.Hosts, p.webhooks.Hosts, p.targets.Pools} {
+		for _, t := range entries {
 			if t.Shared {
-				found[kind+" "+host] = t.MaxConcurrent
+				return true
 			}
 		}
 	}
-	for id, t := range p.targets.Pools {
-		if t.Shared {
-			found["pool "+id] = t.MaxConcurrent
-		}
-	}
-	return found
+	return p.targets.Default.Shared || p.webhooks.Default.Shared
 }

@@ -1,7 +1,6 @@
 package targets
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/aquifer-fleet/aquifer/internal/testkit/logbook"
@@ -18,28 +17,26 @@ func TestSharedLimitsAreDividedAmongNodes(t *testing.T) {
 		Webhooks: Targets{Default: own, Hosts: map[string]Target{"shared.test": shared}},
 	}
 	r := newService(t, c)
+	setNodes := func(nodes int) {
+		r.SetNodes(nodes)
+		r.policy.former = nil // the shares have settled
+	}
 	is := func(host string, rps float64, slots int) {
 		t.Helper()
 		if s := r.policy.TargetSettings(host).Own(); s.RPS != rps || s.MaxConcurrent != slots {
 			t.Errorf("%s has %v rps and %d slots, want %v and %d", host, s.RPS, s.MaxConcurrent, rps, slots)
 		}
 	}
-	warned := func() int {
-		return strings.Count(strings.Join(log.Lines(), "\n"), "max_concurrent is shared by more nodes")
-	}
 
 	is("any.test", 30, 2)
-	r.SetNodes(2)
+	setNodes(2)
 	is("any.test", 15, 1)
-	if warned() != 0 {
-		t.Errorf("unexpected warning:\n%v", log)
-	}
-	r.SetNodes(0) // not known
+	setNodes(0) // not known
 	is("any.test", 0.3, 1)
-	if got := r.policy.shared("any.test"); got == nil || got.Nodes != 0 || got.RPS != 30 || warned() != 0 {
+	if got := r.policy.shared("any.test"); got == nil || got.Nodes != 0 || got.RPS != 30 {
 		t.Errorf("shown as %+v", got)
 	}
-	r.SetNodes(3)
+	setNodes(3)
 	is("any.test", 10, 1)
 	is("own.test", 7, 7)
 	if got := r.policy.shared("own.test"); got != nil {
@@ -51,10 +48,6 @@ func TestSharedLimitsAreDividedAmongNodes(t *testing.T) {
 	if s := r.policy.ReceiverSettings("any.test").Own(); s.RPS != 7 || s.MaxConcurrent != 7 {
 		t.Errorf("another receiver has %v rps and %d slots", s.RPS, s.MaxConcurrent)
 	}
-	if lines := strings.Join(log.Lines(), "\n"); warned() != 1 || !strings.Contains(lines, "target any other") ||
-		!strings.Contains(lines, "webhook receiver shared.test") || strings.Contains(lines, "own.test") {
-		t.Errorf("the log has\n%s", lines)
-	}
 
 	shared.MaxConcurrent = 7
 	r.Reload(Targets{Default: shared}, Targets{Default: own})
@@ -65,12 +58,6 @@ func TestSharedLimitsAreDividedAmongNodes(t *testing.T) {
 	is("any.test", 10, 5)
 	r.Reload(Targets{Default: own}, Targets{Default: own})
 	is("other.test", 7, 7)
-	if warned() != 1 {
-		t.Errorf("the log has\n%v", log)
-	}
 	r.Reload(Targets{Default: Target{RPS: 3, MaxConcurrent: 1, Shared: true}}, Targets{Default: own})
 	is("other.test", 1, 1)
-	if warned() != 2 {
-		t.Errorf("no warning after the reload:\n%v", log)
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"net/url"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/lending"
@@ -28,14 +29,31 @@ type division struct {
 	peers   int  // the other members that are reachable
 	rank    int  // how many of those have a lower ID
 	drained bool // an operator has drained this region
+	joining bool // the node has just started, and may not have found the others yet
 	regions []region
 }
+
+// sharers is all that decides how a limit is divided, apart from the limit itself.
+type sharers struct {
+	*division
+	nodes int // as in Policy
+}
+
+// formerSharers are sharers that have changed less than settleTime ago.
+type formerSharers struct {
+	sharers
+	until time.Time
+}
+
+// settleTime is how long the other nodes may take to see a change of the sharers, and to report their requests in flight.
+const settleTime = 3 * time.Second
 
 // region is another region that may be sending.
 type region struct {
 	name   string
-	before bool         // its name sorts before this region's
+	before bool         // it ranks before this region
 	silent bool         // it keeps its part only of Shared limits
+	nodes  int          // the reachable ones, or 0 until it has responded
 	totals *fleetTotals // nil until it has responded; it is then assumed to have this region's
 }
 
@@ -160,37 +178,59 @@ func (p *Policy) sharesWith(r *fleetTotals, key lending.Key, own total) bool {
 	return common && (listedHere == listedThere || key.Host == "" || key.Part != "")
 }
 
-// regionsOf returns how many regions divide the totals sum, how many of them sort before this one, and their lowest numbers.
-func (p *Policy) regionsOf(key lending.Key, t Target, sum total) (count, rank int, lowest total) {
-	if len(p.division.regions) == 0 {
-		return 1, 0, sum
+// regionShares describes the regions that divide a limit, including this one.
+type regionShares struct {
+	count, silent int
+	rank          int  // how many sort before this one
+	isFirst       bool // all of those are silent
+	mostNodes     int  // in another region
+	lowest        total
+}
+
+// regionsOf returns the regions of a division that share the totals sum.
+func (p *Policy) regionsOf(d *division, key lending.Key, t Target, sum total) regionShares {
+	all := regionShares{count: 1, isFirst: true, lowest: sum}
+	if len(d.regions) == 0 {
+		return all
 	}
 	own := p.fleetTotalOf(key, t)
-	count = 1
-	for _, r := range p.division.regions {
+	for _, r := range d.regions {
 		if own == (total{}) || r.silent && !t.Shared || r.totals != nil && !p.sharesWith(r.totals, key, own) {
 			continue
 		}
 		if r.totals != nil {
-			sum, _ = sum.lowest(r.totals.of(key))
+			all.lowest, _ = all.lowest.lowest(r.totals.of(key))
 		}
-		if count++; r.before {
-			rank++
+		all.count++
+		all.mostNodes = max(all.mostNodes, r.nodes)
+		if r.silent {
+			all.silent++
+		}
+		if r.before {
+			all.rank++
+			all.isFirst = all.isFirst && r.silent
 		}
 	}
-	return count, rank, sum
+	return all
+}
+
+func (p *Policy) sharers() sharers { return sharers{&p.division, p.nodes} }
+
+// keepSharers remembers the sharers, which are about to change.
+func (p *Policy) keepSharers(now time.Time) {
+	p.former = append(p.former, formerSharers{sharers{new(p.division), p.nodes}, now.Add(settleTime)})
 }
 
 // nodesOf returns how many nodes divide the limits of an entry, or 0 while that is unknown. Only the reachable nodes
 // count, unless the limit is Shared, or is the capacity that the members of a pool register.
-func (p *Policy) nodesOf(key lending.Key, t Target) (nodes int, lenient bool) {
+func (p *Policy) nodesOf(s sharers, key lending.Key, t Target) (nodes int, lenient bool) {
 	if t.Shared {
-		return p.nodes, false
+		return s.nodes, false
 	}
 	if _, isPool := job.PoolOfHost(key.Host); isPool && key.Part == "" && p.listed[key.Host].all == 0 {
-		return p.nodes, false
+		return s.nodes, false
 	}
-	return p.division.peers + 1, true
+	return s.peers + 1, true
 }
 
 // memberTerms returns the terms of a pool's members. Each node has one slot, which stands for its share of every
@@ -202,43 +242,82 @@ func memberTerms(nodes int, lenient bool) lending.Terms {
 	return lending.Terms{Nodes: nodes, MaxConcurrent: nodes, Local: lending.Local{Lenient: lenient}}
 }
 
-// terms returns the terms on which a limit is divided and lent, or the zero Terms if it is not.
+// terms returns the terms on which a limit is divided and lent, or the zero Terms if it is not. The node uses a slot of a
+// scarce limit only once it has owned that for settleTime, because the previous owner may not know of the change yet.
 func (p *Policy) terms(key lending.Key) lending.Terms {
-	d := &p.division
-	if p.nodes < 2 && d.peers == 0 && len(d.regions) == 0 {
+	terms := p.termsAmong(p.sharers(), key)
+	if len(p.former) == 0 || terms.MaxConcurrent == 0 {
+		return terms
+	}
+	if slots, wasScarce := p.settledSlots(key, terms); wasScarce || terms.Local.Scarce {
+		terms.Local.Slots = slots
+		terms.Local.Scarce = true
+	}
+	return terms
+}
+
+// settledSlots returns how many of its slots under terms the node has owned throughout settleTime, and whether the limit
+// was scarce in that time. A node that was alone may just not have found the others, so it has owned none.
+func (p *Policy) settledSlots(key lending.Key, terms lending.Terms) (slots int, wasScarce bool) {
+	slots = terms.Slots()
+	for _, f := range p.former {
+		former := p.termsAmong(f.sharers, key)
+		slots = min(slots, former.Slots())
+		wasScarce = wasScarce || former.Local.Scarce
+	}
+	return slots, wasScarce
+}
+
+// termsAmong returns the terms of a limit once the sharers have settled.
+func (p *Policy) termsAmong(s sharers, key lending.Key) lending.Terms {
+	if s.nodes < 2 && s.peers == 0 && len(s.regions) == 0 {
 		return lending.Terms{}
 	}
 	t := p.entry(key)
-	nodes, lenient := p.nodesOf(key, t)
+	nodes, lenient := p.nodesOf(s, key, t)
 	if _, isPool := job.PoolOfHost(key.Host); isPool && key.Part == "" {
 		return memberTerms(nodes, lenient)
 	}
-	sum := p.totalOf(key, t)
-	isPublic := key.Part == lending.PartPublic
+	regions := p.regionsOf(s.division, key, t, p.totalOf(key, t))
+	sum, isPublic := regions.lowest, key.Part == lending.PartPublic
+	if sum == (total{}) || nodes*regions.count < 2 || (isPublic && regions.count < 2) {
+		return lending.Terms{}
+	}
+	missing := max(nodes-1-s.peers, 0)
 	own := lending.Local{
 		Lenient:   lenient,
 		Partial:   key.Part == "" && sum.CostPerMinute == 0,
-		KeepsSlot: d.rank == 0 && !d.drained,
+		KeepsSlot: s.rank == 0 && !s.drained,
+		Slots:     1,
 	}
-	regions, rank, sum := p.regionsOf(key, t, sum)
-	switch {
-	case sum == total{}, nodes*regions < 2, isPublic && regions < 2:
-		return lending.Terms{}
-	case isPublic:
+	if isPublic {
 		own.Slots = publicShares
-	case lenient:
-		own.Slots = max(split(split(sum.MaxConcurrent, regions, rank), nodes, d.rank), 1)
-	default:
-		own.Slots = max(sum.MaxConcurrent/(nodes*regions), 1)
+	} else if sum.MaxConcurrent > 0 {
+		own.Slots = regions.slotsOf(nodes, s.rank, missing)
+		own.Scarce = sum.MaxConcurrent < regions.count*max(nodes, regions.mostNodes)
+	}
+	if own.Scarce {
+		own.Reachable = nodes*(regions.count-regions.silent) - missing
 	}
 	terms := lending.Terms{
 		Nodes: nodes, RPS: sum.RPS, MaxConcurrent: sum.MaxConcurrent, CostPerMinute: sum.CostPerMinute,
 		Backends: sum.Backends, Local: own,
 	}
-	if regions > 1 {
-		terms.Regions = regions
+	if regions.count > 1 {
+		terms.Regions = regions.count
 	}
 	return terms
+}
+
+// slotsOf returns the slots of the node with a rank among the reachable nodes of this region. Missing nodes that keep their
+// shares count as ranking first, so both sides of a partition take the smallest shares. But the survivors keep one slot.
+func (r regionShares) slotsOf(nodes, rank, missing int) int {
+	part := split(r.lowest.MaxConcurrent, r.count, r.rank)
+	slots := split(part, nodes, min(rank+missing, nodes-1))
+	if rank == 0 && (part > 0 || r.isFirst) {
+		return max(slots, 1)
+	}
+	return slots
 }
 
 // split returns the part of slots for one of n parties. Those of the lowest ranks get the remainder.
@@ -254,6 +333,6 @@ func partsOf(t lending.Terms) pace.Parts {
 	}
 	return pace.Parts{
 		RPS: divisor(t.RPS > 0), MaxConcurrent: divisor(t.MaxConcurrent > 0), Cost: divisor(t.CostPerMinute > 0),
-		Slots: t.Local.Slots,
+		Slots: max(t.Local.Slots, 1),
 	}
 }
