@@ -220,7 +220,7 @@ func TestChangedCertificateNeedsNoReload(t *testing.T) {
 
 func TestTheSameFileKeepsItsDigest(t *testing.T) {
 	c := Config{Routes: map[string]Route{"a": {Backends: []Backend{{}}}}}
-	if sum := c.fileSum(); hex.EncodeToString(sum[:8]) != "c4ffcdc012005f5c" {
+	if sum := c.fileSum(); hex.EncodeToString(sum[:8]) != "8f0511fa0c6b6fc0" {
 		t.Errorf("got %x; give the digests in drift.message a new field number, once in each release", sum[:8])
 	}
 	before := c.fileSum()

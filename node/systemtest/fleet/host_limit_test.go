@@ -50,9 +50,10 @@ func (f *totalsFleet) proxy(n *nodetest.Node, user, path string) (relayed bool) 
 // sendBy keeps the given number of requests waiting at a node, for one of the hostWays.
 func (f *totalsFleet) sendBy(way string, n *nodetest.Node, open int, pause time.Duration) (stop func()) {
 	prefix, user := fmt.Sprint("/", way, "/", n.Name, "/", time.Now().UnixNano()), f.userAt(n)
+	pool := strings.ReplaceAll(prefix, "/", "")
 	if way == "pool" {
 		member := client.Registration{MemberID: "m", Address: f.api.URL(prefix), CapacityRPS: 1e6, HeartbeatIntervalSeconds: 3600}
-		if err := n.Client().RegisterMember(f.ctx, "workers", member); err != nil {
+		if err := n.Client().RegisterMember(f.ctx, pool, member); err != nil {
 			f.t.Fatal(err)
 		}
 	}
@@ -64,7 +65,7 @@ func (f *totalsFleet) sendBy(way string, n *nodetest.Node, open int, pause time.
 		case "jobs", "pool":
 			s := client.Submission{UserID: user, Method: "POST", URL: f.api.URL(prefix)}
 			if way == "pool" {
-				s.URL, s.PoolID = "", "workers"
+				s.URL, s.PoolID = "", pool
 			}
 			if waiting < int64(open) {
 				s.IdempotentKey = fmt.Sprint(prefix, "/", sent.Add(1))
@@ -95,11 +96,12 @@ func (f *totalsFleet) work() []nodetest.Request {
 	return slices.DeleteFunc(f.api.Requests(), func(r nodetest.Request) bool { return r.Method != http.MethodPost })
 }
 
-// mostAtOnce returns how many of the requests were without a response at one time.
+// mostAtOnce returns how many of the requests were without a response at one time. It leaves out those that have got
+// none, as after the death of their node.
 func mostAtOnce(requests []nodetest.Request) (most int) {
 	var open []time.Time
 	for _, r := range requests {
-		open = slices.DeleteFunc(open, func(end time.Time) bool { return !end.IsZero() && !end.After(r.At) })
+		open = slices.DeleteFunc(open, func(end time.Time) bool { return !end.After(r.At) })
 		open = append(open, r.AnsweredAt)
 		most = max(most, len(open))
 	}

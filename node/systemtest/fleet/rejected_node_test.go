@@ -25,5 +25,9 @@ func TestNodeWithAnotherGossipKeySaysThatItsTotalsAreIncomplete(t *testing.T) {
 		if err != nil || !slices.Contains(stats.MissingNodes, "other members") {
 			t.Errorf("the missing nodes are %q, and the error is %v", stats.MissingNodes, err)
 		}
+		limited, err := stranger.Client().LimitTargetIn(ctx, client.ScopeRegion, "api.test", client.TargetLimits{RPS: new(1.0)})
+		if err != nil || !slices.Contains(limited.MissingNodes, "other members") {
+			t.Errorf("a limit is unconfirmed by %q, and the error is %v", limited.MissingNodes, err)
+		}
 	})
 }

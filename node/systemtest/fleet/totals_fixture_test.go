@@ -142,10 +142,7 @@ func (f *totalsFleet) repeat(pause time.Duration, step func(context.Context)) (s
 
 // submitJobs keeps up to backlog unsent jobs at a node, and adds the missing ones after each pause.
 func (f *totalsFleet) submitJobs(n *nodetest.Node, to *nodetest.Server, backlog int, pause time.Duration) (stop func()) {
-	user := n.Name
-	if len(f.in(fixture.RegionOfNode(n.Name))) > 1 {
-		user = (&fixture.Cluster{Stage: &fixture.Stage{T: f.t}}).TenantOf(n)
-	}
+	user := f.userAt(n)
 	path := fmt.Sprint("/", n.Name, "/", time.Now().UnixNano())
 	sent := 0
 	return f.repeat(pause, func(ctx context.Context) {
@@ -189,9 +186,9 @@ func (f *totalsFleet) callRoute(n *nodetest.Node, clients int, pause time.Durati
 // rate waits for settle, and returns the requests a second that the targets get in the 6 s after that.
 func (f *totalsFleet) rate(settle time.Duration) float64 {
 	time.Sleep(settle)
-	before := len(f.api.Requests()) + len(f.private.Requests())
+	before := len(f.work()) + len(f.private.Requests())
 	time.Sleep(6 * time.Second)
-	return float64(len(f.api.Requests())+len(f.private.Requests())-before) / 6
+	return float64(len(f.work())+len(f.private.Requests())-before) / 6
 }
 
 func (f *totalsFleet) wantRate(what string, settle time.Duration, least, most float64) {

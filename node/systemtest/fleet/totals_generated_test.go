@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 	"github.com/aquifer-fleet/aquifer/node/systemtest/internal/fixture"
 )
@@ -19,6 +20,8 @@ type totalsDraw struct {
 	rps, slots int
 	takes      time.Duration // for a response
 	route      bool          // the load is the calls of a route with an owner, and not jobs
+	ways       bool          // each load takes one of the hostWays
+	override   bool          // an operator sets the limit for the fleet, and the file has a higher one or none
 }
 
 func drawTotals(r *rand.Rand) totalsDraw {
@@ -39,12 +42,32 @@ func drawTotals(r *rand.Rand) totalsDraw {
 	d.gossip = r.IntN(2) == 0
 	d.firstOnly = r.IntN(2) == 0
 	d.latency = time.Duration(5+r.IntN(116)) * time.Millisecond
-	limits := fmt.Sprintf("rps: %d, max_concurrent: %d%s", d.rps, d.slots, []string{"", "", ", shared: true"}[r.IntN(3)])
-	d.file = fmt.Sprintf([]string{"upstreams: {api.test: {%s}}", "upstreams: {'*.test': {%s}}", "defaults: {%s}"}[r.IntN(3)], limits)
+	d.drawFile(r)
+	return d
+}
+
+func (d *totalsDraw) drawFile(r *rand.Rand) {
+	times := 1
+	d.override = r.IntN(3) == 0
+	if d.override {
+		times = 2 + r.IntN(3)
+	}
+	shared := []string{"", "", ", shared: true"}[r.IntN(3)]
+	limits := fmt.Sprintf("rps: %d, max_concurrent: %d%s", times*d.rps, times*d.slots, shared)
+	entry := r.IntN(3)
+	d.file = fmt.Sprintf([]string{"upstreams: {api.test: {%s}}", "upstreams: {'*.test': {%s}}", "defaults: {%s}"}[entry], limits)
+	if d.override && r.IntN(3) == 0 {
+		d.file = "webhooks: {}"
+	}
 	if d.route {
 		d.file = fmt.Sprintf("routes: {api: {url: 'http://api.test', api: http, %s}}", limits)
+		return
 	}
-	return d
+	coversHost := entry < 2 || d.override
+	d.ways = coversHost && r.IntN(3) > 0
+	if d.ways {
+		d.file += hostRoutes
+	}
 }
 
 func (d totalsDraw) nodes() (count int) {
@@ -60,7 +83,7 @@ func (d totalsDraw) capacity() float64 {
 }
 
 // load starts heavy or light traffic at a node.
-func (d totalsDraw) load(f *totalsFleet, n *nodetest.Node, heavy bool) (stop func()) {
+func (d totalsDraw) load(f *totalsFleet, n *nodetest.Node, heavy bool, r *rand.Rand) (stop func()) {
 	open := 1
 	pause := 700 * time.Millisecond
 	if heavy {
@@ -69,6 +92,11 @@ func (d totalsDraw) load(f *totalsFleet, n *nodetest.Node, heavy bool) (stop fun
 	}
 	if d.route {
 		return f.callRoute(n, open, pause)
+	}
+	if d.ways {
+		way := hostWays[r.IntN(len(hostWays))]
+		f.t.Logf("%s sends by %s; heavy: %v", n.Name, way, heavy)
+		return f.sendBy(way, n, open, pause)
 	}
 	return f.submitJobs(n, f.api, min(open, max(int(d.capacity()), d.slots+1)), pause)
 }
@@ -92,11 +120,15 @@ func TestGeneratedFleetsKeepATotal(t *testing.T) {
 // play changes the load of all nodes at random, and then leaves one region busy.
 func (d totalsDraw) play(t *testing.T, f *totalsFleet, r *rand.Rand) {
 	f.respondAfter(d.takes)
+	if d.override {
+		limits := client.TargetLimits{RPS: new(float64(d.rps)), MaxConcurrent: &d.slots}
+		f.limit(f.nodes[r.IntN(len(f.nodes))], client.ScopeFleet, "api.test", limits)
+	}
 	for round := range 4 {
 		var stops []func()
 		for _, n := range f.nodes {
 			if kind := r.IntN(4); kind < 2 {
-				stops = append(stops, d.load(f, n, kind == 0))
+				stops = append(stops, d.load(f, n, kind == 0, r))
 			}
 		}
 		time.Sleep(time.Duration(500+r.IntN(6000)) * time.Millisecond)
@@ -108,17 +140,21 @@ func (d totalsDraw) play(t *testing.T, f *totalsFleet, r *rand.Rand) {
 		}
 	}
 	f.Until(5*time.Minute, "the backlogs have ended", func() bool {
-		all := f.api.Requests()
+		all := f.work()
 		return len(all) == 0 || time.Since(all[len(all)-1].At) > d.takes+4*time.Second
 	})
 	busy := f.in(totalsRegions[r.IntN(len(d.sizes))])
 	for _, i := range r.Perm(len(busy))[:1+r.IntN(len(busy))] {
-		d.load(f, busy[i], true)
+		d.load(f, busy[i], true, r)
 	}
 	share := f.rate(6*time.Second) / d.capacity()
-	most, open := mostInASecond(f.api.Requests()), f.api.MostOpen()
-	t.Logf("regions of %v, %s: the lone region got %.0f %%; at most %d a second and %d open",
-		d.sizes, strings.TrimSpace(d.file), 100*share, most, open)
+	most, open := mostInASecond(f.work()), f.api.MostOpen()
+	if d.ways { // the nodes' checks do not count
+		open = mostAtOnce(f.work())
+	}
+	file, _, _ := strings.Cut(d.file, "\n")
+	t.Logf("regions of %v, %s, override %v, ways %v: the lone region got %.0f %%; at most %d of %d a second and %d of %d open",
+		d.sizes, file, d.override, d.ways, 100*share, most, d.rps, open, d.slots)
 	if share < 0.85 {
 		t.Error("the lone busy region got less than 85 % of the limit")
 	}
@@ -126,7 +162,7 @@ func (d totalsDraw) play(t *testing.T, f *totalsFleet, r *rand.Rand) {
 		t.Errorf("the target got more than its rate and a request for each of %d nodes", len(f.nodes))
 	}
 	if open > d.slots {
-		t.Errorf("the target got more requests at once than its limit: %q", firstExcess(f.api.Requests(), d.slots))
+		t.Errorf("the target got more requests at once than its limit: %q", firstExcess(f.work(), d.slots))
 	}
 }
 

@@ -41,6 +41,9 @@ func (t *Table) Learned(ctx context.Context) bool {
 	return chans.Poll(t.learned)
 }
 
+// Unjoined reports whether Learned returns false without a wait.
+func (t *Table) Unjoined() bool { return !chans.Poll(t.learned) && time.Since(t.loadedAt) >= joinWait }
+
 // Away returns the members that may hold data, other than the present ones.
 func (t *Table) Away(data Data, present []string) (ids []string) {
 	t.mu.RLock()

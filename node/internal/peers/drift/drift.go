@@ -32,8 +32,8 @@ const (
 type message struct {
 	From string `cbor:"1,keyasint"`
 	// Digests needs a new field number whenever the same file gets another digest, so that two releases do not compare theirs.
-	// v0.6.0 has 2, v0.11.0 has 3, and v0.12.0 has 4.
-	Digests []string `cbor:"5,keyasint"`
+	// v0.6.0 has 2, v0.11.0 has 3, v0.12.0 has 4, and v0.13.0 has 5.
+	Digests []string `cbor:"6,keyasint"`
 }
 
 // observation is a node's digests at some time. A member that has not responded has none.
@@ -101,7 +101,7 @@ func (m *Monitor) Differing() (ids []string) {
 	return ids
 }
 
-// Refresh asks all members now. It returns those that have not responded.
+// Refresh asks all members now. It returns those that have not responded, or whose release has other digests.
 func (m *Monitor) Refresh(ctx context.Context) (unknown []string) {
 	_, unknown = exchange.AskAll(m.Peers, func(id string) (struct{}, error) { return struct{}{}, m.exchangeWith(ctx, id) })
 	return unknown

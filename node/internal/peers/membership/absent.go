@@ -21,9 +21,17 @@ func (c *Cluster) Away(ctx context.Context, present []string, results bool) []st
 	return c.cfg.Census.Away(census.Work, present)
 }
 
+// away is Away for callers that do not wait. It returns fanout.UnknownMembers only once that wait is over.
+func (c *Cluster) away(data census.Data) []string {
+	if c.cfg.Census.Unjoined() {
+		return []string{fanout.UnknownMembers}
+	}
+	return c.cfg.Census.Away(data, c.PeerIDs())
+}
+
 // MaySend returns the former members that may run, or may return with work.
 func (c *Cluster) MaySend() []string {
-	ids := slices.Concat(c.Vanished(), c.cfg.Census.Away(census.Work, c.PeerIDs()), c.cfg.Census.Restarting())
+	ids := slices.Concat(c.Vanished(), c.away(census.Work), c.cfg.Census.Restarting())
 	return slices.Compact(slices.Sorted(slices.Values(ids)))
 }
 
@@ -35,13 +43,13 @@ func (c *Cluster) Cleared(id string) bool { return c.cfg.Census.Cleared(id) }
 
 // Unaccounted implements batches.Peers.
 func (c *Cluster) Unaccounted(failed []string) []string {
-	return append(slices.DeleteFunc(failed, c.Cleared), c.cfg.Census.Away(census.Batches, c.PeerIDs())...)
+	return append(slices.DeleteFunc(failed, c.Cleared), c.away(census.Batches)...)
 }
 
 // TranscriptHolders implements transcripts.Peers.
 func (c *Cluster) TranscriptHolders(failed []string) []string {
 	failed = slices.DeleteFunc(failed, c.cfg.Census.TranscriptsCleared)
-	return append(failed, c.cfg.Census.Away(census.Transcripts, c.PeerIDs())...)
+	return append(failed, c.away(census.Transcripts)...)
 }
 
 // Departures implements sessions.Members.
