@@ -176,10 +176,13 @@ func (w *limitWiring) addKnownHosts(ctx context.Context) error {
 // addTotals divides the limits that are totals among the members and the regions, and lends the idle shares.
 func (w *limitWiring) addTotals() {
 	d := &targets.Divider{Service: w.jobs.targets, SelfID: w.cfg.memberID(), Members: w.peers.otherMembers()}
+	d.Joining = func() bool {
+		wait := w.peers.state.Wait()
+		return wait == fleetstate.ForFirstExchange || wait == fleetstate.ForMembers
+	}
 	c := lending.Config{SelfID: d.SelfID, Limits: w.jobs.targets, Peers: noLenders{}, Owned: w.ownedLimits, Logger: w.deps.Logger}
 	if cluster := w.peers.cluster; cluster != nil {
 		d.Unreachable = cluster.ProbeFailed
-		d.Joining = func() bool { return w.peers.state.Wait() >= fleetstate.ForMembers }
 		d.LookupIP = w.deps.LookupIP
 		c.Peers = membership.Lenders{Cluster: cluster}
 	}

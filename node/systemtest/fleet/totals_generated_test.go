@@ -144,7 +144,11 @@ func (d totalsDraw) play(t *testing.T, f *totalsFleet, r *rand.Rand) {
 		return len(all) == 0 || time.Since(all[len(all)-1].At) > d.takes+4*time.Second
 	})
 	busy := f.in(totalsRegions[r.IntN(len(d.sizes))])
-	for _, i := range r.Perm(len(busy))[:1+r.IntN(len(busy))] {
+	count := 1 + r.IntN(len(busy))
+	if d.slots < len(f.nodes) { // turns at a slot of another region cost round trips
+		count = 1
+	}
+	for _, i := range r.Perm(len(busy))[:count] {
 		d.load(f, busy[i], true, r)
 	}
 	share := f.rate(6*time.Second) / d.capacity()

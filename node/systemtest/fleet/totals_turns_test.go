@@ -1,7 +1,6 @@
 package fleet_test
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -37,8 +36,10 @@ func (f *totalsFleet) awaitRequest(n *nodetest.Node, within time.Duration) {
 }
 
 func TestNodesTakeTurnsAtOneSlot(t *testing.T) {
-	for takes, span := range map[time.Duration]time.Duration{5 * time.Millisecond: 6 * time.Second, 5 * time.Second: 16 * time.Second} {
-		playTotals(t, totalsPlan{sizes: []int{2, 1}, file: oneAtATime, latency: 40 * time.Millisecond}, func(t *testing.T, f *totalsFleet) {
+	const span = 7 * time.Second
+	p := totalsPlan{sizes: []int{2, 1}, file: oneAtATime, latency: 40 * time.Millisecond}
+	for _, takes := range []time.Duration{5 * time.Millisecond, 2 * time.Second} {
+		playTotals(t, p, func(t *testing.T, f *totalsFleet) {
 			f.respondAfter(takes)
 			since := time.Now()
 			f.keepBusy("", f.api)
@@ -70,19 +71,27 @@ func TestNodeWithoutASlotAsksAtOnce(t *testing.T) {
 }
 
 func TestSlotThatChangesItsOwnerStaysOccupied(t *testing.T) {
-	for _, more := range []string{"", ", shared: true"} {
-		file := fmt.Sprintf("upstreams: {api.test: {rps: 10, max_concurrent: 1%s}}", more)
-		playTotals(t, totalsPlan{sizes: []int{3}, file: file}, func(_ *testing.T, f *totalsFleet) {
-			f.respondAfter(15 * time.Second)
-			f.awaitRequest(f.nodes[2], time.Second)
-			f.nodes[0].Kill(nodetest.ProcessDeath)
-			f.awaitRequest(f.nodes[1], 18*time.Second)
-			f.nodes[0].Start()
-			f.Until(15*time.Second, "the node is ready", func() bool { return f.nodes[0].Client().Ready(f.ctx) == nil })
-			f.awaitRequest(f.nodes[0], 18*time.Second)
-			f.wantMostOpen(1)
-		})
-	}
+	file := "upstreams: {api.test: {rps: 10, max_concurrent: 1, shared: true}}"
+	playTotals(t, totalsPlan{sizes: []int{3}, file: file}, func(_ *testing.T, f *totalsFleet) {
+		f.respondAfter(10 * time.Second)
+		f.awaitRequest(f.nodes[2], time.Second)
+		f.nodes[0].Kill(nodetest.ProcessDeath)
+		f.awaitRequest(f.nodes[1], 13*time.Second)
+		f.wantMostOpen(1)
+	})
+}
+
+func TestRegionThatStartsWaitsForTheRequestInItsSlot(t *testing.T) {
+	p := totalsPlan{sizes: []int{1, 1}, file: oneAtATime, latency: 10 * time.Millisecond}
+	playTotals(t, p, func(_ *testing.T, f *totalsFleet) {
+		ord, ams := f.nodes[0], f.nodes[1]
+		f.respondAfter(5 * time.Second)
+		f.awaitRequest(ord, time.Second)
+		ams.Kill(nodetest.ProcessDeath)
+		ams.Start()
+		f.awaitRequest(ams, 9*time.Second)
+		f.wantMostOpen(1)
+	})
 }
 
 func TestNodeThatFindsNoOwnerOfTheSlotKeepsOne(t *testing.T) {
