@@ -111,12 +111,14 @@ func (d *Divider) division(now time.Time) (next division) {
 		}
 	}
 	d.members = members
-	if d.Region != "" && !d.ownTotals().empty() {
-		next.drained = d.Drained()
-		next.regions = d.sendingRegions(now)
-	} else {
+	if d.Region == "" {
+		return next
+	}
+	if d.ownTotals().empty() { // nothing is exchanged, so every listed region has a part of a first total
 		d.others = nil
 	}
+	next.drained = d.Drained()
+	next.regions = d.sendingRegions(now)
 	return next
 }
 

@@ -165,7 +165,7 @@ func (t total) lowest(other total) (_ total, common bool) {
 // because that region may never call the host.
 func (p *Policy) sharesWith(r *fleetTotals, key lending.Key, own total) bool {
 	theirs := r.of(key)
-	if theirs == own {
+	if theirs == own || (key.Part == lending.PartOverride && p.overrideIsNew(key.Host)) {
 		return true
 	}
 	table := p.targets
