@@ -30,7 +30,7 @@ func TestSharedLimitHoldsWhileANodeIsPartitioned(t *testing.T) {
 				r.Watch(time.Minute).Keeps("cut off", 33, r.Nodes...)
 				r.Cut(r.Nodes[2], false)
 				r.Watch(15*time.Second).Keeps("healed", 33, r.Nodes...)
-			}, fixture.Shares(30, 30))
+			}, fixture.Shares(30, 30), fixture.WithoutCopies) // a node that is cut off holds back its copied jobs
 		})
 	}
 }

@@ -123,7 +123,8 @@ func TestRegionWithLightTrafficLendsTheRest(t *testing.T) {
 
 func TestSilentRegionLosesItsPartUnlessTheLimitIsShared(t *testing.T) {
 	for more, want := range map[string]float64{"": 4, ", shared: true": 2} {
-		playTotals(t, totalsPlan{sizes: []int{1, 1}, file: "defaults: {rps: 4, max_concurrent: 2" + more + "}"}, func(_ *testing.T, f *totalsFleet) {
+		p := totalsPlan{sizes: []int{1, 1}, file: "defaults: {rps: 4, max_concurrent: 2" + more + "}"}
+		playTotals(t, p, func(_ *testing.T, f *totalsFleet) {
 			f.keepBusy("ord", f.api)
 			f.in("ams")[0].Kill(nodetest.ProcessDeath)
 			f.wantRate("within a minute"+more, 50*time.Second, 1.8, 2.2)

@@ -20,8 +20,8 @@ type Loan struct {
 	Unavailable int
 	// Usable, unless 0, replaces the concurrency limit in all but estimates, because the caller finds a slot for each job.
 	Usable int
-	// Watcher, unless nil, is called when new settings leave too many dispatches in flight. With Scarce, it is also called
-	// when a dispatch ends, and when one finds that the node has no slot at all.
+	// Watcher, unless nil, is called when new settings leave too many dispatches in flight. With Scarce, it is also
+	// called when a dispatch ends, and when one finds that the node has no slot at all.
 	Watcher Watcher
 	Scarce  bool
 }

@@ -15,8 +15,8 @@ type Parts struct {
 
 // Own returns this node's share of the settings. The rate and the cost budget are divided exactly, so the shares never add up
 // to more than the limit. The share of the concurrency limit is at least one slot, on which estimates rely. A node
-// that owns none has a Loan that says it has lent that slot. The share includes what the node has borrowed, and also what
-// the node has lent.
+// that owns none has a Loan that says it has lent that slot. The share includes what the node has borrowed, and also
+// what the node has lent.
 func (s Settings) Own() Settings {
 	if n := s.Parts.RPS; n > 1 && s.RPS > 0 {
 		s.RPS = max(s.Parts.Loan.share(s.RPS, n), math.SmallestNonzeroFloat64)

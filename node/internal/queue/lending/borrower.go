@@ -23,8 +23,9 @@ const (
 	standbyMargin = 2*tick + tick/2
 	// askTimeout bounds one request.
 	askTimeout = time.Second
-	// memberPatience and regionPatience are how long a node without a slot looks for one that has a slot. The shares of a
-	// lost member or region are divided sooner, so only nodes that disagree on the limit or on the members wait that long.
+	// memberPatience and regionPatience are how long a node without a slot looks for one that has a slot. The shares of
+	// a lost member or region are divided sooner, so only nodes that disagree on the limit or on the members wait that
+	// long.
 	memberPatience = 20 * time.Second
 	regionPatience = time.Minute + memberPatience
 )
@@ -128,8 +129,8 @@ func (l *Leases) listLenders() {
 	}
 }
 
-// dueRequests returns the next requests for each peer that has none in flight. A claim must not overtake the response to
-// an earlier one, or it would understate what the node holds.
+// dueRequests returns the next requests for each peer that has none in flight. A claim must not overtake the response
+// to an earlier one, or it would understate what the node holds.
 func (l *Leases) dueRequests(now time.Time) (due []request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -178,7 +179,8 @@ func (l *Leases) dueClaims(id string, p *peer, now time.Time) (claims []claim) {
 	return claims
 }
 
-// keepsInTouch reports whether a peer gets a claim that wants nothing: to learn of orphans, or to show if it gives turns.
+// keepsInTouch reports whether a peer gets a claim that wants nothing: to learn of orphans, or to show if it gives
+// turns.
 func (a *account) keepsInTouch(id string, now time.Time) bool {
 	if isForeign(id) && a.terms.Regions < 2 {
 		return false

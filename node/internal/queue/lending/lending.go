@@ -11,14 +11,14 @@
 // The owner of a route gets all of its calls, so it asks even while none waits. It also takes the share of a peer that refuses
 // connections. That peer's process is gone, and the third rule covers the next one.
 //
-// A node that joins, or gains slots otherwise, gets a share that the requests in flight of the others may still occupy. They
-// report those requests as orphans, and it counts their slots as lent.
+// A node that joins, or gains slots otherwise, gets a share that the requests in flight of the others may still occupy.
+// They report those requests as orphans, and it counts their slots as lent.
 //
 // A limit with fewer slots than nodes is scarce. Some nodes then own no slot, and all take turns: see turns.go.
 //
 // If a limit covers several regions, a node also borrows from their nodes, through whichever node of the region it
-// reaches. A lender serves its own region first, and each region keeps one slot, so no request waits for another region,
-// unless the limit is scarce.
+// reaches. A lender serves its own region first, and each region keeps one slot, so no request waits for another
+// region, unless the limit is scarce.
 //
 // See docs/operate/shared-limits.md.
 package lending
@@ -170,7 +170,7 @@ type Leases struct {
 	started time.Time
 
 	wake    chan struct{} // capacity 1; a limit was noticed, or a claim is due
-	noticed sync.Map      // has the Key of each limit to settle before the next tick; a queue adds one with its locks held
+	noticed sync.Map      // the Keys to settle before the next tick; a queue adds one with its locks held
 
 	mu       sync.Mutex // guards the fields below; it is held during calls to Limits
 	holding  bool       // leases of the previous process may still be in use

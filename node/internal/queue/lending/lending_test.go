@@ -202,7 +202,8 @@ func TestOnlyARoutesOwnerTakesTheSharesOfStoppedNodes(t *testing.T) {
 func TestOnlyGainedSlotsAreLentToOrphans(t *testing.T) {
 	n := &fakeNode{terms: threeNodes}
 	l := New(Config{SelfID: "self", Limits: n, Peers: n})
-	for i, step := range []struct{ gained, orphans, want int }{{0, 2, 0}, {3, 5, 3}, {0, 5, 3}, {0, 1, 1}, {0, 2, 1}, {0, 0, 0}} {
+	steps := []struct{ gained, orphans, want int }{{0, 2, 0}, {3, 5, 3}, {0, 5, 3}, {0, 1, 1}, {0, 2, 1}, {0, 0, 0}}
+	for i, step := range steps {
 		n.gained = step.gained
 		grantOf(l, int64(i+1), claim{Terms: threeNodes, Orphans: step.orphans})
 		if got := n.balance.Lent.Slots; got != step.want {

@@ -11,8 +11,8 @@ import (
 // turns, among itself and the borrowers that have work and no other slot:
 //
 //  1. It chooses the next of them in the order of their IDs, and counts the slot as lent to that one.
-//  2. It prompts the borrowers that hold its slots to ask, so they find their grants ended. Each reports when its request
-//     has ended too.
+//  2. It prompts the borrowers that hold its slots to ask, so they find their grants ended. Each reports when its
+//     request has ended too.
 //  3. It prompts the chosen borrower, whose turn starts with the grant.
 //
 // A turn ends early if its holder runs out of work, and continues while no other node wants one.

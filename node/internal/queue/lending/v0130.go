@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A node of v0.13.0 keeps a slot even if there are fewer slots than nodes, and gives no turns. A node that shares a limit
-// with one therefore does the same.
+// A node of v0.13.0 keeps a slot even if there are fewer slots than nodes, and gives no turns. A node that shares a
+// limit with one therefore does the same.
 
 // ofV0130 reports whether a response with grants is that of v0.13.0, which does not say how many slots it owns.
 func (r response) ofV0130() bool { return r.Owned == nil }

@@ -45,7 +45,8 @@ type formerSharers struct {
 	until time.Time
 }
 
-// settleTime is how long the other nodes may take to see a change of the sharers, and to report their requests in flight.
+// settleTime is how long the other nodes may take to see a change of the sharers, and to report their requests in
+// flight.
 const settleTime = 3 * time.Second
 
 // region is another region that may be sending.
@@ -242,8 +243,8 @@ func memberTerms(nodes int, lenient bool) lending.Terms {
 	return lending.Terms{Nodes: nodes, MaxConcurrent: nodes, Local: lending.Local{Lenient: lenient}}
 }
 
-// terms returns the terms on which a limit is divided and lent, or the zero Terms if it is not. The node uses a slot of a
-// scarce limit only once it has owned that for settleTime, because the previous owner may not know of the change yet.
+// terms returns the terms on which a limit is divided and lent, or the zero Terms if it is not. The node uses a slot of
+// a scarce limit only once it has owned that for settleTime, because the previous owner may not know of the change yet.
 func (p *Policy) terms(key lending.Key) lending.Terms {
 	terms := p.termsAmong(p.sharers(), key)
 	if len(p.former) == 0 || terms.MaxConcurrent == 0 {
@@ -256,8 +257,8 @@ func (p *Policy) terms(key lending.Key) lending.Terms {
 	return terms
 }
 
-// settledSlots returns how many of its slots under terms the node has owned throughout settleTime, and whether the limit
-// was scarce in that time. A node that was alone may just not have found the others, so it has owned none.
+// settledSlots returns how many of its slots under terms the node has owned throughout settleTime, and whether the
+// limit was scarce in that time. A node that was alone may just not have found the others, so it has owned none.
 func (p *Policy) settledSlots(key lending.Key, terms lending.Terms) (slots int, wasScarce bool) {
 	slots = terms.Slots()
 	for _, f := range p.former {
@@ -309,8 +310,9 @@ func (p *Policy) termsAmong(s sharers, key lending.Key) lending.Terms {
 	return terms
 }
 
-// slotsOf returns the slots of the node with a rank among the reachable nodes of this region. Missing nodes that keep their
-// shares count as ranking first, so both sides of a partition take the smallest shares. But the survivors keep one slot.
+// slotsOf returns the slots of the node with a rank among the reachable nodes of this region. Missing nodes that keep
+// their shares count as ranking first, so both sides of a partition take the smallest shares. But the survivors keep
+// one slot.
 func (r regionShares) slotsOf(nodes, rank, missing int) int {
 	part := split(r.lowest.MaxConcurrent, r.count, r.rank)
 	slots := split(part, nodes, min(rank+missing, nodes-1))
