@@ -20,7 +20,7 @@ import (
 const hostRoutes = `
 routes:
   plain: {url: 'http://api.test'}
-  listed: {urls: ['http://api.test'], max_concurrent: 50}
+  listed: {urls: ['http://api.test'], max_concurrent: 500}
   checked: {url: 'http://api.test', health_path: /up}
 `
 
