@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
@@ -165,6 +166,7 @@ func sumTargets(parts []targetReport, nodes int) []summedTarget {
 		if t.State = "running"; paused[t.Host] == nodes {
 			t.State = "paused"
 		}
+		t = capToTotals(t, nodes)
 		shown := client.Target{State: t.State, PausedNodes: paused[t.Host], RPS: client.Limit{Source: t.RPS.Source}}
 		sums = append(sums, summedTarget{t, paused[t.Host], shown.Status(), overrides[t.Host]})
 	}
@@ -172,6 +174,31 @@ func sumTargets(parts []targetReport, nodes int) []summedTarget {
 		return cmp.Or(cmp.Compare(cmp.Or(a.Target.Target, "~"), cmp.Or(b.Target.Target, "~")), cmp.Compare(a.Host, b.Host))
 	})
 	return sums
+}
+
+// capToTotals lowers a sum of the given number of nodes to the totals that they share. Nodes that take turns at a slot each
+// report the whole slot, and its rate.
+func capToTotals(sum apiwire.Target, nodes int) apiwire.Target {
+	total := sum.Shared
+	if total == nil || (total.Regions < 2 && nodes > total.Nodes) { // each region may have the whole total
+		return sum
+	}
+	part := 1.0
+	if slots := float64(total.MaxConcurrent); slots > 0 && sum.MaxConcurrent.Effective > slots {
+		part, sum.MaxConcurrent.Effective = slots/sum.MaxConcurrent.Effective, slots
+	}
+	rps := cmp.Or(total.RPS, maxRate)
+	sum.RPS.Effective = min(sum.RPS.Effective, rps)
+	if part < 1 && sum.Bottleneck != nil && sum.Bottleneck.RPS > 0 {
+		b := *sum.Bottleneck
+		if b.Limit == waitreason.LimitConcurrency {
+			b.RPS *= part
+		}
+		b.RPS = min(b.RPS, rps)
+		sum.Bottleneck = &b
+		sum.DrainMS = max(sum.DrainMS, int64(1000*float64(sum.Backlog-sum.InFlight)/b.RPS))
+	}
+	return sum
 }
 
 // addTarget adds a node's target to that of the node with the largest backlog, which describes the rest. The limits of an idle node

@@ -34,7 +34,8 @@ func (r *Registry) Bottleneck(call *placement.Call, total quota.Demand) (all quo
 			counted = append(counted, &q.Account)
 			alone = q.Bottleneck(&total, quota.Ramp{}, now)
 		}
-		alone = m.hostBottleneck(m.limits.Bottleneck(alone, &total.Amounts, now), calls, now)
+		alone = m.limits.Bottleneck(alone, &total.Amounts, now)
+		alone = m.hostBottleneck(alone, calls, total.Amounts[ratelimit.Tokens]/max(calls, 1), now)
 		if alone.RPS == 0 { // no known quota limits this member
 			return quota.Bottleneck{}
 		}

@@ -82,24 +82,17 @@ func (m *member) hostRoom() int {
 	return int(min(float64(room), 1+limiter.Rate()*maxSlotWait.Seconds())) // a pool job waits for the rate with its permit
 }
 
-// hostDrainTime is a lower bound of the time until a call starts that has the given number of calls ahead of it.
-func (m *member) hostDrainTime(ahead float64, now time.Time) time.Duration {
+// hostBottleneck returns b, or the limit of the member's host if that delays some calls longer. Each has the given tokens.
+func (m *member) hostBottleneck(b quota.Bottleneck, calls, tokens float64, now time.Time) quota.Bottleneck {
 	limiter := m.sender.Limiter()
 	if limiter == nil {
-		return 0
-	}
-	return limiter.DrainTime(ahead, now)
-}
-
-// hostBottleneck returns b, or the rate of the member's host if that delays the given number of calls longer.
-func (m *member) hostBottleneck(b quota.Bottleneck, calls float64, now time.Time) quota.Bottleneck {
-	drain := m.hostDrainTime(calls-1, now)
-	if drain <= b.Drain {
 		return b
 	}
-	rps := m.hostLimiter.Rate()
-	view := quota.View{Unit: "requests", Source: "rps of the host", Limit: rps, ResetAt: now.Add(m.hostDrainTime(0, now))}
-	return quota.Bottleneck{Cause: quota.ByReportedLimit, RPS: rps, Drain: drain, Limit: view}
+	host := limiter.Bottleneck(calls, tokens, now)
+	if host.Drain <= b.Drain {
+		return b
+	}
+	return quota.Bottleneck{Cause: quota.ByReportedLimit, RPS: host.RPS, Drain: host.Drain, Limit: quota.View(host.Quota)}
 }
 
 // chargeHost sets the request's cost at its host. tokens is its estimated or reported size.

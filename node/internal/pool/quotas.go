@@ -125,7 +125,8 @@ func (r *Registry) DrainTime(call *placement.Call, d quota.Demand, ahead float64
 	members, least := e.candidates(call, now), never
 	for _, m := range members {
 		part := float64(int(ahead) / len(members))
-		drain := max(m.limits.DrainTime(&d.Amounts, part, now), m.hostDrainTime(part, now))
+		drain := m.limits.DrainTime(&d.Amounts, part, now)
+		drain = m.hostBottleneck(quota.Bottleneck{Drain: drain}, part+1, d.Amounts[ratelimit.InputTokens], now).Drain
 		if q := m.quotas.find(call, now); q != nil {
 			drain = max(drain, q.DrainTime(&d, part, quota.Ramp{}, now))
 		}

@@ -18,7 +18,7 @@ var ErrHostBusy = errors.New("queue: the host is at its limit")
 //
 // If the host has limits of its own, the attempt needs a ticket. Direct takes over the given one, which may be nil, or else
 // takes a new one, or returns ErrHostBusy. At any other host, the configured limits do not block the attempt, but queued jobs
-// do. The attempt always counts against the limits, and so delays queued jobs.
+// do, and the attempt counts against those limits.
 //
 // The caller must end the reservation with Start, with Push if Start returns false, or with Cancel.
 func (q *Queue) Direct(l job.Lane, id job.ID, awaited *hostlimit.Ticket) (*Place, Load, error) {
@@ -39,7 +39,7 @@ func (q *Queue) Direct(l job.Lane, id job.ID, awaited *hostlimit.Ticket) (*Place
 		ticket.Cancel(now)
 		return nil, Load{}, nil
 	}
-	t.pace.Budget().Take(now)
+	t.pace.Budget().TakeDirect(now)
 	ln = t.queueFor(l.Tenant)
 	t.addBacklog(ln, +1)
 	p := t.reserve(ln, id)
@@ -80,6 +80,7 @@ func (t *target) cancelDirect(p *Place) {
 	p.ticket.Cancel(time.Now())
 	t.direct--
 	t.q.counts.inFlight.Add(-1)
+	t.pace.Budget().EndDirect()
 	t.pace.Budget().Done(pace.Signal{}, time.Now())
 }
 

@@ -3,9 +3,6 @@ package settings
 import (
 	"errors"
 	"strings"
-
-	"github.com/aquifer-fleet/aquifer/node/internal/queue/targets"
-	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // expandAPIKeys gives each route that has an API key beside its url one backend with both. It returns the paths of those routes.
@@ -17,10 +14,6 @@ func (d document) expandAPIKeys(r *Report) (expanded []string) {
 		case b.URLs != nil || b.Backends != nil || b.Pool != "":
 			r.AddError(path, errors.New("api_key_env, api_key_file and api_key_header must be beside a url; put them in each entry under backends"))
 		default:
-			host := job.Lane{Target: job.TargetOf(strings.TrimSpace(b.URL))}.Host()
-			if e, ok := targets.MatchHost(d.entriesByPattern(), host); ok {
-				r.Warnf(e.path(), "these limits do not apply to a route with its own API key; set them in %s", path)
-			}
 			b.URL, b.Backends = "", []backendBlock{{URL: b.URL, apiKeyBlock: b.apiKeyBlock}}
 			d.Routes[name], expanded = b, append(expanded, path)
 		}

@@ -32,7 +32,8 @@ func (f *File) setRouteLimits(d document, r *Report) {
 		upstreams[job.PoolHost(id)] = hostEntry{"pools", id, b}
 	}
 	byHost := make(map[string][]hostEntry)
-	for name, route := range sorted(f.RouteTable()) {
+	table := f.RouteTable()
+	for name, route := range sorted(table) {
 		host, e := routeHost(route), hostEntry{"routes", name, d.Routes[name].block}
 		if route.Backends != nil {
 			e.block.MaxConcurrent = nil // it limits each backend, and not their pool
@@ -52,7 +53,7 @@ func (f *File) setRouteLimits(d document, r *Report) {
 		}
 		if id, ok := job.PoolOfHost(host); ok {
 			l.upstream = d.Pools[id]
-			f.setPoolRouteLimits(id, l)
+			f.setPoolRouteLimits(id, l, table[id])
 			continue
 		}
 		t := l.applyTo(f.Targets.For(host))
@@ -96,11 +97,12 @@ func (d document) entriesByPattern() map[string]hostEntry {
 	return entries
 }
 
-// setPoolRouteLimits sets the limits of a pool that has a route. l.upstream is its entry under pools.
+// setPoolRouteLimits sets the limits of a pool that has a route. l.upstream is its entry under pools, and lister the route
+// that lists its backends, or nil.
 //
 // The pool does not learn limits from rate-limit headers by default, because each member reports its own. StartRPS imposes no ramp, but
 // makes the queue inspect the calls, so that the queues of one tenant have one share.
-func (f *File) setPoolRouteLimits(id string, l routeLimits) {
+func (f *File) setPoolRouteLimits(id string, l routeLimits, lister *routing.Route) {
 	own := l.route.or(l.upstream)
 	t := own.applyTo(targets.PoolDefaults(f.Targets.Default))
 	t.AwaitRestart = l.awaitsRestart()
@@ -109,12 +111,24 @@ func (f *File) setPoolRouteLimits(id string, l routeLimits) {
 	}
 	if own.MaxConcurrent == nil {
 		t.MaxConcurrent = routeMaxConcurrent
+		// Each region keeps a slot of a backend, but they take turns at the slots of a pool.
+		if slots := slotsOfOnlyServer(lister); slots > 0 && f.HasRegions {
+			t.MaxConcurrent, t.Written.MaxConcurrent = slots, true
+		}
 	}
 	t.Metering.StartRPS = maxRPS
 	if f.Targets.Pools == nil {
 		f.Targets.Pools = make(map[string]targets.Target)
 	}
 	f.Targets.Pools[id] = t
+}
+
+// slotsOfOnlyServer returns the max_concurrent of the backend of a route that lists one server, or else 0. route may be nil.
+func slotsOfOnlyServer(route *routing.Route) int {
+	if route == nil || len(route.Backends) != 1 || route.Backends[0].DNS {
+		return 0
+	}
+	return route.Backends[0].MaxConcurrent
 }
 
 // routeLimits holds the blocks that apply to the host of a route.

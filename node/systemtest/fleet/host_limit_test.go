@@ -253,3 +253,57 @@ func (f *totalsFleet) userAt(n *nodetest.Node) string {
 	}
 	return (&fixture.Cluster{Stage: &fixture.Stage{T: f.t}}).TenantOf(n)
 }
+
+func TestRegionsTakeTurnsAtTheOnlyBackendOfARoute(t *testing.T) {
+	const file = "routes: {checked: {url: 'http://api.test', health_path: /up, max_concurrent: 1}}"
+	playTotals(t, totalsPlan{sizes: []int{1, 1}, file: file, latency: 40 * time.Millisecond}, func(t *testing.T, f *totalsFleet) {
+		f.respondAfter(500 * time.Millisecond)
+		for _, n := range f.nodes {
+			f.sendBy("checked", n, 2, 10*time.Millisecond)
+		}
+		time.Sleep(8 * time.Second)
+		got := f.work()
+		ofOrd := len(slices.DeleteFunc(slices.Clone(got), func(r nodetest.Request) bool { return !strings.Contains(r.Path, "ord") }))
+		if mostAtOnce(got) != 1 || min(ofOrd, len(got)-ofOrd) < 4 {
+			t.Errorf("%d requests, %d of them from ord, and %d at once", len(got), ofOrd, mostAtOnce(got))
+		}
+	})
+}
+
+func TestProxyDoesNotStarveWorkAtALimitThatItIgnores(t *testing.T) {
+	for name, file := range map[string]string{
+		"slots": "upstreams: {api.test: {rps: 20}}",
+		"rate":  "upstreams: {api.test: {max_concurrent: 20}}",
+		"cost":  "upstreams: {api.test: {rps: 20, max_concurrent: 20}}\ndefaults: {cost_per_minute: 120}",
+	} {
+		t.Run(name, func(t *testing.T) {
+			playAlone(t, file, func(t *testing.T, f *totalsFleet, n *nodetest.Node) {
+				f.respondAfter(500 * time.Millisecond)
+				for range 3 {
+					f.sendBy("proxy", n, 1, time.Millisecond)
+					time.Sleep(150 * time.Millisecond)
+				}
+				f.sendBy("jobs", n, 3, 100*time.Millisecond)
+				time.Sleep(5 * time.Second)
+				if got := countByWay(f.work()); got["jobs"] < 9 || got["jobs"] > 11 || got["proxy"] < 27 {
+					t.Errorf("got %v, want two jobs and six direct attempts a second", got)
+				}
+			})
+		})
+	}
+}
+
+func TestNodesThatTakeTurnsShowOneSlotTogether(t *testing.T) {
+	playTotals(t, totalsPlan{sizes: []int{2}, file: oneAtATime}, func(t *testing.T, f *totalsFleet) {
+		f.respondAfter(500 * time.Millisecond)
+		f.keepBusy("ord", f.api)
+		time.Sleep(4 * time.Second)
+		list, err := f.nodes[0].Client().TargetsIn(f.ctx, client.ScopeRegion)
+		if err != nil || len(list.Targets) != 1 {
+			t.Fatalf("got %+v, %v", list, err)
+		}
+		if got := list.Targets[0]; got.MaxConcurrent.Effective != 1 || got.Bottleneck.RPS > 2.1 || got.DrainMS < 10_000 {
+			t.Errorf("got %+v, want one slot for two jobs a second", got)
+		}
+	})
+}

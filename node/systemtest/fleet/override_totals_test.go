@@ -29,6 +29,8 @@ func TestOverrideIsATotalForItsScope(t *testing.T) {
 		f.nodes[1].Stop()
 		f.nodes[1].Start()
 		f.wantRate("after a restart", fixture.SharesKnownAfter, 5.4, 6.5)
+		f.limit(first, client.ScopeRegion, "api.test", client.TargetLimits{RPS: new(1.0)})
+		f.wantRate("a lower limit in one region", 6*time.Second, 3.6, 4.4)
 		f.limit(first, client.ScopeFleet, "api.test", client.TargetLimits{})
 		f.limit(first, client.ScopeRegion, "api.test", client.TargetLimits{RPS: new(2.0), TTLSeconds: 10})
 		f.wantRate("a region's limit beside the other region's half", 3*time.Second, 7.4, 8.5)

@@ -75,7 +75,12 @@ func (f *totalsFleet) configure(n *nodetest.Node, p totalsPlan, path string) {
 	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 		f.t.Fatal(err)
 	}
-	read, _, err := node.FromEnv([]string{"CONFIG_PATH=" + path}, n.Name)
+	env := []string{"CONFIG_PATH=" + path}
+	if len(p.sizes) > 1 {
+		env = append(env, "AQUIFER_REGION="+region, "AQUIFER_REGIONS=other=http://other.test",
+			"AQUIFER_PEER_SECRET="+fixture.RegionsSecret, "AQUIFER_TRUSTED_NETWORKS=private")
+	}
+	read, _, err := node.FromEnv(env, n.Name)
 	if err != nil {
 		f.t.Fatal(err)
 	}

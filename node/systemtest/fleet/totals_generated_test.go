@@ -60,7 +60,8 @@ func (d *totalsDraw) drawFile(r *rand.Rand) {
 		d.file = "webhooks: {}"
 	}
 	if d.route {
-		d.file = fmt.Sprintf("routes: {api: {url: 'http://api.test', api: http, %s}}", limits)
+		backend := []string{"url: 'http://api.test'", "urls: ['http://api.test']"}[r.IntN(2)]
+		d.file = fmt.Sprintf("routes: {api: {%s, api: http, %s}}", backend, limits)
 		return
 	}
 	coversHost := entry < 2 || d.override

@@ -248,11 +248,14 @@ func (l *Limiter) Await(ctx context.Context) *Ticket {
 	return nil
 }
 
-// DrainTime is pace.HostBudget.DrainTime.
-func (l *Limiter) DrainTime(ahead float64, now time.Time) time.Duration {
+// Bottleneck is pace.HostBudget.Bottleneck for requests with the given number of tokens each.
+func (l *Limiter) Bottleneck(requests, tokens float64, now time.Time) pace.Bottleneck {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.budget.DrainTime(ahead, now)
+	if !l.budget.CountsTokens() {
+		tokens = 1
+	}
+	return l.budget.Bottleneck(requests, max(tokens, 1), now)
 }
 
 // TotalSlots is pace.HostBudget.TotalSlots.

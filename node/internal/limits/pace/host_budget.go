@@ -72,12 +72,20 @@ func (h *HostBudget) Wait(slotless bool, now time.Time) Wait {
 	return Wait{}
 }
 
-// DrainTime returns a lower bound of the time until a request starts that has the given number ahead of it.
-func (h *HostBudget) DrainTime(ahead float64, now time.Time) time.Duration {
-	if h.budget.Rate() == unlimitedRPS {
-		return 0
+// Bottleneck returns how the rate limit or the cost budget delays the last of some requests, which each have the given cost.
+// It is zero if neither does.
+func (h *HostBudget) Bottleneck(requests, cost float64, now time.Time) (b Bottleneck) {
+	if rps := h.budget.Rate(); rps != unlimitedRPS {
+		first := h.budget.starts.Wait(rps, now)
+		view := QuotaView{Unit: "requests", Source: "rps of the host", Limit: rps, ResetAt: now.Add(first)}
+		b.consider(Bottleneck{RPS: rps, Drain: ratemath.After(first, requests-1, rps), Quota: view})
 	}
-	return ratemath.After(h.budget.starts.Wait(h.budget.Rate(), now), ahead, h.budget.Rate())
+	if perMinute := h.budget.settings.Metering.CostPerMinute; perMinute > 0 {
+		first, rps := h.cost.wait(perMinute/60, Slack, now), perMinute/60/cost
+		view := QuotaView{Unit: "tokens", Source: "cost budget of the host", Limit: perMinute, ResetAt: now.Add(first)}
+		b.consider(Bottleneck{RPS: rps, Drain: ratemath.After(first, requests-1, rps), Quota: view})
+	}
+	return b
 }
 
 // Take counts a request that Wait has allowed.

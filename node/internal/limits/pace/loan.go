@@ -84,6 +84,9 @@ func (b *Budget) usableSlots() int {
 	if b.lent.usable > 0 {
 		return b.lent.usable
 	}
+	if direct := b.uncountedDirect(); direct > 0 {
+		return int(b.learned.concurrency.apply(float64(b.keptSlots() + direct)))
+	}
 	return min(b.slots((*adaptive.Limits).ValueWithSpare), b.keptSlots())
 }
 
@@ -93,7 +96,7 @@ func (t *Target[T]) debtLimit(d time.Duration) time.Duration {
 }
 
 // Excess returns the number of dispatches in flight beyond this node's part of the configured concurrency limit.
-func (b *Budget) Excess() int { return max(b.inFlight-b.keptSlots(), 0) }
+func (b *Budget) Excess() int { return max(b.inFlight-b.uncountedDirect()-b.keptSlots(), 0) }
 
 // LastUsed returns when a dispatch last started or ended, or the zero time if none has.
 func (b *Budget) LastUsed() time.Time { return b.lastUsed }

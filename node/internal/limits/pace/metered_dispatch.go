@@ -149,7 +149,11 @@ func (t *Target[T]) keyAllows(p *Price, jobs float64, now time.Time) bool {
 // ChargeDirect counts a direct attempt against the cost budget and the limits of its API key. The Slot is only for Learn and
 // Settle. The target must have Settings.Metering.
 func (t *Target[T]) ChargeDirect(p *Price, now time.Time) Slot[T] {
-	return Slot[T]{charge: t.charge(p, t.keyOf(p.Key, now), false, maxDirectDebt, now)}
+	var maxDebt time.Duration
+	if t.budget.countsDirect(t.budget.settings.HostWide.Cost) {
+		maxDebt = maxDirectDebt
+	}
+	return Slot[T]{charge: t.charge(p, t.keyOf(p.Key, now), false, maxDebt, now)}
 }
 
 // charge counts a dispatch against its key and the cost budget. waited says whether the key's limits delayed it.

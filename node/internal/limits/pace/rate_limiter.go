@@ -24,6 +24,7 @@ type Budget struct {
 	starts       ratemath.Bucket
 	sends        ratemath.Bucket // counts the requests that were actually sent
 	inFlight     int
+	direct       int       // the direct attempts among them
 	started      uint64    // dispatches so far
 	lastUsed     time.Time // when a dispatch last started or ended; zero if none has
 
@@ -71,8 +72,7 @@ func (b *Budget) Room(now time.Time) int {
 	return max(0, min(b.FreeSlots(), b.starts.Available(b.usableRate(), now)))
 }
 
-// Take records the start of a dispatch that Wait allowed, or of a direct attempt. Any number of direct attempts delays the next
-// dispatch by at most one interval plus Slack.
+// Take records the start of a dispatch that Wait allowed.
 func (b *Budget) Take(now time.Time) {
 	b.begin(now)
 	b.starts.Take(b.usableRate(), now)
@@ -121,17 +121,25 @@ func (b *Budget) DepartDirect(now time.Time) bool {
 	if b.requestedRateWait(&b.sends, now) > 0 {
 		return false
 	}
-	b.sends.Take(b.usableRate(), now)
+	if b.directUsesRate() {
+		b.sends.Take(b.usableRate(), now)
+	}
 	return true
 }
 
+// requestedRate returns the rate that the target asked for, or infinity.
+func (b *Budget) requestedRate() float64 {
+	return b.learned.load.apply(b.learned.rate.apply(math.Inf(1)))
+}
+
+func (b *Budget) hasRequestedRate() bool { return !math.IsInf(b.requestedRate(), 1) }
+
 // requestedRateWait returns a bucket's wait at the rate that the target asked for, or 0 if the target asked for no rate.
 func (b *Budget) requestedRateWait(of *ratemath.Bucket, now time.Time) time.Duration {
-	rate := b.learned.load.apply(b.learned.rate.apply(math.Inf(1)))
-	if math.IsInf(rate, 1) {
+	if !b.hasRequestedRate() {
 		return 0
 	}
-	return of.Wait(rate, now)
+	return of.Wait(b.requestedRate(), now)
 }
 
 // begin counts a dispatch as in flight. If the target was idle, begin first starts a slow start, where that is enabled.

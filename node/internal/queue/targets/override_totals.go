@@ -16,14 +16,6 @@ import (
 // totals keep their terms, because the override may replace only one of them, or cover only some of their nodes. All methods
 // here require p.mu.
 
-// announceTime is how long the other regions may take to publish that they follow an override. Until then each is assumed
-// to, or all would start with the whole limit.
-const announceTime = 5 * time.Second
-
-func (p *Policy) overrideIsNew(host string) bool {
-	return time.Since(time.UnixMilli(p.overrides[host].SetAt)) < announceTime
-}
-
 func overrideKey(host string) lending.Key { return lending.Key{Host: host, Part: lending.PartOverride} }
 
 // overrideEntry returns a host's override as an entry of the file. It is empty unless the override covers several nodes.

@@ -121,7 +121,7 @@ func (s *Service) Run(ctx context.Context) error {
 	}
 }
 
-// untilNextExpiry returns the time until the next override expires or is no longer new, at most maxExpiryWait.
+// untilNextExpiry returns the time until the next overridden limit expires, at most maxExpiryWait.
 func (p *Policy) untilNextExpiry(now time.Time) time.Duration {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -129,9 +129,6 @@ func (p *Policy) untilNextExpiry(now time.Time) time.Duration {
 	for _, o := range p.overrides {
 		if o.LimitsUntil != 0 {
 			wait = min(wait, max(time.UnixMilli(o.LimitsUntil).Sub(now), 0))
-		}
-		if left := time.UnixMilli(o.SetAt).Add(announceTime).Sub(now); left > 0 {
-			wait = min(wait, left)
 		}
 	}
 	return wait

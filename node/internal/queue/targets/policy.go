@@ -133,8 +133,9 @@ func (p *Policy) atDefaults(host string) (rps, maxConcurrent bool) {
 	t, o := p.targets.For(host), p.overrides[host].At(time.Now())
 	rps, maxConcurrent = t.RPS == DefaultRPS, t.MaxConcurrent == DefaultMaxConcurrent
 	if _, isPool := job.PoolOfHost(host); isPool || t.Metering.StartRPS > 0 { // pools and routes have other defaults
-		rps, maxConcurrent = !isPool && t.RPS == RouteRPS, t.Jobs.MaxConcurrent > 0
+		rps, maxConcurrent = !isPool && t.RPS == RouteRPS, false
 	}
+	maxConcurrent = maxConcurrent || t.Jobs.MaxConcurrent > 0
 	return rps && !t.Written.RPS && o.RPS == 0, maxConcurrent && !t.Written.MaxConcurrent && o.MaxConcurrent == 0
 }
 
