@@ -55,6 +55,9 @@ func (m *member) maxConcurrent(share targets.PoolShare) int {
 func (m *member) ownSlots(share targets.PoolShare) int {
 	if total := m.slots.total(); total > 0 {
 		held, shares := share.Of(m.backend.URL)
+		if share.RoundsUp && m.static {
+			return (total*min(held, shares) + shares - 1) / shares
+		}
 		return max(total*min(held, shares)/shares, min(held, 1))
 	}
 	return unlimited

@@ -114,6 +114,7 @@ func (f *File) setPoolRouteLimits(id string, l routeLimits, lister *routing.Rout
 		// Each region keeps a slot of a backend, but they take turns at the slots of a pool.
 		if slots := slotsOfOnlyServer(lister); slots > 0 && f.HasRegions {
 			t.MaxConcurrent, t.Written.MaxConcurrent = slots, true
+			f.Targets.Backends[id][0].Only = true
 		}
 	}
 	t.Metering.StartRPS = maxRPS
@@ -125,7 +126,7 @@ func (f *File) setPoolRouteLimits(id string, l routeLimits, lister *routing.Rout
 
 // slotsOfOnlyServer returns the max_concurrent of the backend of a route that lists one server, or else 0. route may be nil.
 func slotsOfOnlyServer(route *routing.Route) int {
-	if route == nil || len(route.Backends) != 1 || route.Backends[0].DNS {
+	if route == nil || len(route.Backends) != 1 || route.Backends[0].DNS || route.Backends[0].Regions != nil {
 		return 0
 	}
 	return route.Backends[0].MaxConcurrent

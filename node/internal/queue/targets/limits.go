@@ -50,8 +50,13 @@ type Target struct {
 // Written says which limits of a Target the YAML file sets.
 type Written struct{ RPS, MaxConcurrent, Cost bool }
 
-// Backend is a backend that a route lists. Limits is empty if it has none, and otherwise any text that identifies them.
-type Backend struct{ URL, Limits string }
+// Backend is a backend that a route lists.
+type Backend struct {
+	URL    string
+	Limits string // empty if it has none, and otherwise any text that identifies them
+	// Only is set if it is the only backend, and its concurrency limit is also that of its pool.
+	Only bool
+}
 
 // Targets holds the configured limits of all targets, or of all webhook receivers.
 type Targets struct {

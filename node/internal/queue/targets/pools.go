@@ -33,6 +33,8 @@ type PoolShare struct {
 	// of PublicTotal equal shares.
 	Public                   map[string]bool
 	PublicSlots, PublicTotal int
+	// RoundsUp is set if the pool's own total keeps the concurrency limit of its backend, so that a share need not.
+	RoundsUp bool
 }
 
 // publicShares is the number of shares of a public backend that each node owns, so that it can lend all but a little.
@@ -138,7 +140,8 @@ func (p *Policy) addPublicShare(s *PoolShare, host string) {
 	if terms == (lending.Terms{}) {
 		return
 	}
-	s.Public = p.listed[host].public
+	id, _ := job.PoolOfHost(host)
+	s.Public, s.RoundsUp = p.listed[host].public, p.targets.Backends[id][0].Only
 	s.PublicTotal = terms.Nodes * terms.Regions * publicShares
 	if loan := p.loan(key, terms); !loan.Hold {
 		s.PublicSlots = max(publicShares+loan.Slots, 0)
