@@ -57,11 +57,12 @@ func (v *View) advertised(ctx context.Context, known map[netip.AddrPort]time.Tim
 // ownEndpoint returns the configured gossip address.
 func (v *View) ownEndpoint() endpoint {
 	var p endpoint
-	if v.cfg.Advertise != "" {
+	switch {
+	case v.cfg.Advertise != "":
 		p, _ = parseEndpoint(v.cfg.Advertise) // New has checked it
-	} else if v.bind.Addr().IsValid() {
+	case v.bind.Addr().IsValid():
 		p.host = v.bind.Addr().String()
-	} else {
+	default:
 		p.host = v.selfHost()
 	}
 	if p.port == 0 {

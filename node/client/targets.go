@@ -44,7 +44,8 @@ type Override struct {
 	MaxConcurrent int     `json:"max_concurrent,omitzero"`
 	Until         int64   `json:"until,omitzero"` // when the limits expire; 0 if they never do
 	At            int64   `json:"at"`
-	// Scope is "node", "region" or "fleet": the nodes for which the limits are totals. Without it, they apply to each node.
+	// Scope is "node", "region" or "fleet": the nodes for which the limits are totals. Without it, they apply to each
+	// node.
 	Scope string `json:"scope,omitzero"`
 }
 

@@ -23,8 +23,8 @@ type Override struct {
 	// LimitsUntil is when RPS and MaxConcurrent expire, in Unix ms. Zero means that they last until they are removed.
 	LimitsUntil int64
 	SetAt       int64 // Unix ms
-	// Scope is "node", "region" or "fleet": the nodes for which RPS and MaxConcurrent are totals. Releases up to v0.13.0 have
-	// stored none. Such limits apply to each node, and only to the target's own queue.
+	// Scope is "node", "region" or "fleet": the nodes for which RPS and MaxConcurrent are totals. Releases up to
+	// v0.13.0 have stored none. Such limits apply to each node, and only to the target's own queue.
 	Scope string
 }
 

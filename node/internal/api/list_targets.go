@@ -176,8 +176,8 @@ func sumTargets(parts []targetReport, nodes int) []summedTarget {
 	return sums
 }
 
-// capToTotals lowers a sum of the given number of nodes to the totals that they share. Nodes that take turns at a slot each
-// report the whole slot, and its rate.
+// capToTotals lowers a sum of the given number of nodes to the totals that they share. Nodes that take turns at a slot
+// each report the whole slot, and its rate.
 func capToTotals(sum apiwire.Target, nodes int) apiwire.Target {
 	total := sum.Shared
 	if total == nil || (total.Regions < 2 && nodes > total.Nodes) { // each region may have the whole total

@@ -11,16 +11,16 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// This file connects the members to package hostlimit. A member whose host is at its limit has no room, so a call stays in the
-// fair queue or goes to another member.
+// This file connects the members to package hostlimit. A member whose host is at its limit has no room, so a call stays
+// in the fair queue or goes to another member.
 
 // limiterAt returns the limiter of the host in a member's URL. The caller must not hold r.mu.
 func (r *Registry) limiterAt(url string) *hostlimit.Limiter {
 	return r.cfg.HostLimits.For(job.Lane{Target: job.TargetOf(url)}.Host())
 }
 
-// followHost connects a member to a limiter, which may be nil. The members of a pool at one host take their turns together.
-// The caller holds r.mu.
+// followHost connects a member to a limiter, which may be nil. The members of a pool at one host take their turns
+// together. The caller holds r.mu.
 func (r *Registry) followHost(id string, p *pool, m *member, limiter *hostlimit.Limiter) {
 	if m.hostLimiter == limiter {
 		return
@@ -45,7 +45,8 @@ func hostRequest(call *placement.Call) hostlimit.Request {
 	return hostlimit.Request{ClientWaits: call.Demand.ClientWaits, Slotless: call.Slotless}
 }
 
-// hostHasRoom reports whether the limits of the member's host admit a request. If not, the pool is updated when they may.
+// hostHasRoom reports whether the limits of the member's host admit a request. If not, the pool is updated when they
+// may.
 func (m *member) hostHasRoom(r hostlimit.Request, now time.Time) bool {
 	return m.sender.Wait(r, now).Reason == pace.NoWait
 }
@@ -58,8 +59,8 @@ func (m *member) hostWait(call *placement.Call, now time.Time) time.Duration {
 	return m.sender.Wait(hostRequest(call), now).For
 }
 
-// hostSlots returns the concurrency limit of the member's host for all nodes together. A pool's queue is not held to this node's
-// share, because only a request that the limiter refuses makes the node borrow more.
+// hostSlots returns the concurrency limit of the member's host for all nodes together. A pool's queue is not held to
+// this node's share, because only a request that the limiter refuses makes the node borrow more.
 func (m *member) hostSlots() int {
 	if limiter := m.sender.Limiter(); limiter != nil {
 		if slots, limited := limiter.TotalSlots(); limited {
@@ -79,10 +80,12 @@ func (m *member) hostRoom() int {
 	if m.static {
 		return room
 	}
-	return int(min(float64(room), 1+limiter.Rate()*maxSlotWait.Seconds())) // a pool job waits for the rate with its permit
+	// A pool job waits for the rate with its permit.
+	return int(min(float64(room), 1+limiter.Rate()*maxSlotWait.Seconds()))
 }
 
-// hostBottleneck returns b, or the limit of the member's host if that delays some calls longer. Each has the given tokens.
+// hostBottleneck returns b, or the limit of the member's host if that delays some calls longer. Each has the given
+// tokens.
 func (m *member) hostBottleneck(b quota.Bottleneck, calls, tokens float64, now time.Time) quota.Bottleneck {
 	limiter := m.sender.Limiter()
 	if limiter == nil {
@@ -92,7 +95,9 @@ func (m *member) hostBottleneck(b quota.Bottleneck, calls, tokens float64, now t
 	if host.Drain <= b.Drain {
 		return b
 	}
-	return quota.Bottleneck{Cause: quota.ByReportedLimit, RPS: host.RPS, Drain: host.Drain, Limit: quota.View(host.Quota)}
+	return quota.Bottleneck{
+		Cause: quota.ByReportedLimit, RPS: host.RPS, Drain: host.Drain, Limit: quota.View(host.Quota),
+	}
 }
 
 // chargeHost sets the request's cost at its host. tokens is its estimated or reported size.

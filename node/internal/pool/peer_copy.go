@@ -51,7 +51,8 @@ func (r *Registry) adopt(from apiwire.Pool) {
 				MemberID: m.ID, Address: m.Address, CapacityRPS: m.DeclaredRPS, MaxConcurrent: m.DeclaredMaxConcurrent,
 				HeartbeatIntervalSeconds: m.HeartbeatIntervalSeconds,
 			}
-			if r.register(from.ID, p, reg, limiters[i], now.Add(-time.Duration(m.HeartbeatAgeMS)*time.Millisecond)) != nil {
+			heartbeat := now.Add(-time.Duration(m.HeartbeatAgeMS) * time.Millisecond)
+			if r.register(from.ID, p, reg, limiters[i], heartbeat) != nil {
 				return // a limit is reached, so the remaining members would be rejected too
 			}
 		}

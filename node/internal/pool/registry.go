@@ -188,7 +188,9 @@ func (r *Registry) checkAddress(address string) error {
 }
 
 // register applies a heartbeat that was received at the given time. The caller holds r.mu.
-func (r *Registry) register(id string, p *pool, reg apiwire.Registration, limiter *hostlimit.Limiter, at time.Time) error {
+func (r *Registry) register(
+	id string, p *pool, reg apiwire.Registration, limiter *hostlimit.Limiter, at time.Time,
+) error {
 	m := p.find(reg.MemberID)
 	switch {
 	case m != nil && m.static:

@@ -13,12 +13,12 @@ import (
 var ErrHostBusy = errors.New("queue: the host is at its limit")
 
 // Direct reserves a direct attempt, which bypasses the queue, for a job that is about to be stored. It returns the reservation
-// and the current load. The reservation is nil if the target has an open breaker, is paused, or has reached a limit that it
-// asked for.
+// and the current load. The reservation is nil if the target has an open breaker, is paused, or has reached a limit
+// that it asked for.
 //
-// If the host has limits of its own, the attempt needs a ticket. Direct takes over the given one, which may be nil, or else
-// takes a new one, or returns ErrHostBusy. At any other host, the configured limits do not block the attempt, but queued jobs
-// do, and the attempt counts against those limits.
+// If the host has limits of its own, the attempt needs a ticket. Direct takes over the given one, which may be nil, or
+// else takes a new one, or returns ErrHostBusy. At any other host, the configured limits do not block the attempt, but
+// queued jobs do, and the attempt counts against those limits.
 //
 // The caller must end the reservation with Start, with Push if Start returns false, or with Cancel.
 func (q *Queue) Direct(l job.Lane, id job.ID, awaited *hostlimit.Ticket) (*Place, Load, error) {

@@ -8,8 +8,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 )
 
-// A target whose host has limits of its own (pace.Settings.HostWide) shares them with the host's other senders. Each job then
-// takes a ticket from the host's limiter together with its slot, and both end together.
+// A target whose host has limits of its own (pace.Settings.HostWide) shares them with the host's other senders. Each
+// job then takes a ticket from the host's limiter together with its slot, and both end together.
 
 // followHostLimit connects the target to its host's limiter, once the host has such limits.
 func (t *target) followHostLimit() {
@@ -28,7 +28,8 @@ func (t *target) wake() {
 	t.schedule(time.Now())
 }
 
-// takeTicket reports whether the host's limits let a job of l start. If not, the target is scheduled again when they may.
+// takeTicket reports whether the host's limits let a job of l start. If not, the target is scheduled again when they
+// may.
 func (t *target) takeTicket(l *tenantQueue, now time.Time) (_ *hostlimit.Ticket, ok bool) {
 	r := hostlimit.Request{ClientWaits: l.holdsCalls, Slotless: l.ownFlow.Slotless}
 	ticket, wait := t.sender.Take(r, now)
@@ -42,8 +43,8 @@ func (t *target) takeTicket(l *tenantQueue, now time.Time) (_ *hostlimit.Ticket,
 	return nil, false
 }
 
-// AwaitHost waits until the limits of a target's host allow a direct attempt. It returns nil if ctx ends first, or if the host
-// has no such limits. The caller must pass the ticket to Direct or cancel it.
+// AwaitHost waits until the limits of a target's host allow a direct attempt. It returns nil if ctx ends first, or if
+// the host has no such limits. The caller must pass the ticket to Direct or cancel it.
 func (q *Queue) AwaitHost(ctx context.Context, target string) *hostlimit.Ticket {
 	t := q.lock(target)
 	limiter := t.sender.Limiter()
@@ -60,8 +61,8 @@ func (t *target) logHeldJobs() {
 		return
 	}
 	t.loggedHeldJobs = true
-	t.q.cfg.Logger.Warn("jobs wait for a default limit, which a route does not raise; set rps and max_concurrent under upstreams",
-		"host", t.host)
+	t.q.cfg.Logger.Warn("jobs wait for a default limit, which a route does not raise",
+		"remedy", "set rps and max_concurrent under upstreams", "host", t.host)
 }
 
 // manyHeldJobs is the backlog from which logHeldJobs warns.

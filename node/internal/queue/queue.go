@@ -40,8 +40,8 @@ type Config struct {
 	// Settings returns the limits for a host. The queue calls it when it first sees a target and during Reconfigure. Locks are
 	// held, so Settings must not call the queue.
 	Settings func(host string) pace.Settings
-	// HostLimits, unless nil, enforces the limits in pace.Settings.HostWide together with the hosts' other senders. The queue
-	// reconfigures it.
+	// HostLimits, unless nil, enforces the limits in pace.Settings.HostWide together with the hosts' other senders. The
+	// queue reconfigures it.
 	HostLimits *hostlimit.Set
 	// Paused reports whether sending to a host is paused. The queue calls it together with Settings. If it is nil, no host is
 	// paused.

@@ -181,7 +181,9 @@ func (t *target) schedule(now time.Time) {
 }
 
 // dispatch issues a permit to the first job in a tenant queue. slot may have been started for a sibling of the queue's flow.
-func (t *target) dispatch(r *run, l *tenantQueue, slot pace.Slot[*tenantQueue], ticket *hostlimit.Ticket, now time.Time) {
+func (t *target) dispatch(
+	r *run, l *tenantQueue, slot pace.Slot[*tenantQueue], ticket *hostlimit.Ticket, now time.Time,
+) {
 	p := l.next()
 	p.ticket = ticket
 	ticket.SetCost(slot.Cost(), now)

@@ -57,7 +57,8 @@ func (f *File) setRouteLimits(d document, r *Report) {
 			continue
 		}
 		t := l.applyTo(f.Targets.For(host))
-		if _, isProvider := catalog.AtHost(targets.WithoutPort(host)); !isProvider { // a provider's limits are far above the defaults
+		// A provider's limits are far above the defaults.
+		if _, isProvider := catalog.AtHost(targets.WithoutPort(host)); !isProvider {
 			t.Jobs = l.jobLimits(t)
 		}
 		f.Targets.Hosts[host] = t
@@ -97,8 +98,8 @@ func (d document) entriesByPattern() map[string]hostEntry {
 	return entries
 }
 
-// setPoolRouteLimits sets the limits of a pool that has a route. l.upstream is its entry under pools, and lister the route
-// that lists its backends, or nil.
+// setPoolRouteLimits sets the limits of a pool that has a route. l.upstream is its entry under pools, and lister the
+// route that lists its backends, or nil.
 //
 // The pool does not learn limits from rate-limit headers by default, because each member reports its own. StartRPS imposes no ramp, but
 // makes the queue inspect the calls, so that the queues of one tenant have one share.
@@ -124,7 +125,8 @@ func (f *File) setPoolRouteLimits(id string, l routeLimits, lister *routing.Rout
 	f.Targets.Pools[id] = t
 }
 
-// slotsOfOnlyServer returns the max_concurrent of the backend of a route that lists one server, or else 0. route may be nil.
+// slotsOfOnlyServer returns the max_concurrent of the backend of a route that lists one server, or else 0. route may be
+// nil.
 func slotsOfOnlyServer(route *routing.Route) int {
 	if route == nil || len(route.Backends) != 1 || route.Backends[0].DNS || route.Backends[0].Regions != nil {
 		return 0
@@ -169,7 +171,8 @@ func (l routeLimits) applyTo(t targets.Target) targets.Target {
 	return t
 }
 
-// jobLimits returns the defaults that the host would have if the route's entry stood under upstreams, and that t has raised.
+// jobLimits returns the defaults that the host would have if the route's entry stood under upstreams, and that t has
+// raised.
 func (l routeLimits) jobLimits(t targets.Target) (kept pace.JobLimits) {
 	set := l.route.or(l.upstream).or(l.defaults)
 	if set.RPS == nil && !t.Adaptive && t.RPS > defaultRPS {

@@ -14,7 +14,7 @@ import (
 var (
 	// serverBlock matches consecutive servers of one of HAProxy's backends. The first group is the line that makes them
 	// follow DNS, with its comments.
-	serverBlock = regexp.MustCompile(`(?m)(^  default-server resolvers .*\n(?:  #.*\n)*)?((?:^  server .*\n)+)`)
+	serverBlock = regexp.MustCompile(`(?m)^(  default-server resolvers .*\n(?:  #.*\n)*)?((?:  server .*\n)+)`)
 	// plainServers matches servers that the operator has not edited.
 	plainServers = regexp.MustCompile(`^(  server \S+ \S+:(8088 port )?\d+\r?\n)*$`)
 )

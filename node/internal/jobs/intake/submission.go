@@ -16,8 +16,8 @@ type Submission struct {
 	// Direct runs the job as a direct attempt, which bypasses the queue, if one is possible now. If it is nil, the job is
 	// always queued.
 	Direct queue.Runner
-	// AwaitsHost rejects the job with queue.ErrHostBusy if only the limits of its host prevent a direct attempt. HostTicket is
-	// what the caller has then got from queue.Queue.AwaitHost, or nil.
+	// AwaitsHost rejects the job with queue.ErrHostBusy if only the limits of its host prevent a direct attempt.
+	// HostTicket is what the caller has then got from queue.Queue.AwaitHost, or nil.
 	AwaitsHost bool
 	HostTicket *hostlimit.Ticket
 	// Proxied sets job.Job.Direct even if the job is queued.

@@ -1,12 +1,12 @@
 // Package hostlimit makes the limits in a host's own entry cover every request to that host.
 //
-// Requests reach a host from several senders: the host's queues for http and https, each pool that has a backend there, and
-// the direct attempts of POST /proxy. Each sender orders its own work fairly, and takes a Ticket from the host's Limiter just
-// before it starts a request. No request therefore waits here with a permit.
+// Requests reach a host from several senders: the host's queues for http and https, each pool that has a backend there,
+// and the direct attempts of POST /proxy. Each sender orders its own work fairly, and takes a Ticket from the host's
+// Limiter just before it starts a request. No request therefore waits here with a permit.
 //
-// A sender that is refused joins a line. When the limits have room, the Limiter wakes the next sender, and admits no other
-// until that one has taken a Ticket or has returned from its wake function. Senders thus take turns, one request each. A
-// sender whose client waits passes the senders of jobs, but not twice in a row.
+// A sender that is refused joins a line. When the limits have room, the Limiter wakes the next sender, and admits no
+// other until that one has taken a Ticket or has returned from its wake function. Senders thus take turns, one request
+// each. A sender whose client waits passes the senders of jobs, but not twice in a row.
 //
 // The Limiter's lock is the innermost one: it calls nothing while it holds the lock.
 package hostlimit
@@ -53,7 +53,8 @@ type Request struct {
 	Slotless bool
 }
 
-// Ticket is a request's part of the limits. Its holder must call Done or Cancel, and guards it. A nil Ticket does nothing.
+// Ticket is a request's part of the limits. Its holder must call Done or Cancel, and guards it. A nil Ticket does
+// nothing.
 type Ticket struct {
 	limiter *Limiter // nil once it has ended
 	charge  pace.HostCharge
@@ -70,8 +71,8 @@ func (s *Sender) Limiter() *Limiter {
 	return s.limiter
 }
 
-// Wait returns what delays a request. If anything does, the sender is woken later. For a slotless request it is not, and
-// must ask again after Wait.For.
+// Wait returns what delays a request. If anything does, the sender is woken later. For a slotless request it is not,
+// and must ask again after Wait.For.
 func (s *Sender) Wait(r Request, now time.Time) pace.Wait {
 	l := s.Limiter()
 	if l == nil {

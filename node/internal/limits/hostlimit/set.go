@@ -10,8 +10,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 )
 
-// Set holds the Limiter of each host, for as long as a sender refers to it. It is safe for concurrent use, and a nil Set has
-// no Limiters.
+// Set holds the Limiter of each host, for as long as a sender refers to it. It is safe for concurrent use, and a nil
+// Set has no Limiters.
 type Set struct {
 	settings func(host string) pace.Settings
 	inLine   atomic.Int64 // the senders in the lines of all Limiters

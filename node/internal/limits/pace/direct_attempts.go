@@ -2,9 +2,9 @@ package pace
 
 import "time"
 
-// A direct attempt ignores the configured limits that are not HostWide. At a target without any HostWide limit, it still counts
-// against them, and none starts while jobs wait. At any other target, direct attempts pass the waiting jobs, and would starve
-// them at a limit that only the jobs obey. There they do not count against such a limit.
+// A direct attempt ignores the configured limits that are not HostWide. At a target without any HostWide limit, it
+// still counts against them, and none starts while jobs wait. At any other target, direct attempts pass the waiting
+// jobs, and would starve them at a limit that only the jobs obey. There they do not count against such a limit.
 
 // TakeDirect is Take for a direct attempt, which must end with EndDirect and Done. Any number of direct attempts
 // delays the next dispatch by at most one interval plus Slack.

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A held flow has work, but may not use the slots that are free: it is a background flow, the JobLimits delay it, or only
-// the extra slot is free.
+// A held flow has work, but may not use the slots that are free: it is a background flow, the JobLimits delay it, or
+// only the extra slot is free.
 
 // holdForSlot takes f from the top of the fair queue until releaseHeld, or until the given time.
 func (t *Target[T]) holdForSlot(f *Flow[T], until time.Time) {

@@ -13,8 +13,8 @@ const unlimitedRPS, unlimitedSlots = 1e12, 1 << 30
 // HostWide says which limits of a target cover every request to its host, and not only those of the target's own queue.
 type HostWide struct{ RPS, MaxConcurrent, Cost bool }
 
-// HostBudget enforces this node's share of the limits in Settings.HostWide. It learns nothing from responses. A HostBudget is
-// not safe for concurrent use.
+// HostBudget enforces this node's share of the limits in Settings.HostWide. It learns nothing from responses. A
+// HostBudget is not safe for concurrent use.
 type HostBudget struct {
 	budget Budget
 	cost   costBucket
@@ -56,8 +56,8 @@ func (h *HostBudget) TotalSlots() (int, bool) { return h.slots, h.slots != unlim
 // CountsTokens reports whether the cost of a request is its number of tokens.
 func (h *HostBudget) CountsTokens() bool { return h.budget.settings.Metering.LLMTokens }
 
-// Wait returns how long a request must wait, and why. If For is 0 and the Reason is not NoWait, the request must wait for
-// Done, SetCost or Configure.
+// Wait returns how long a request must wait, and why. If For is 0 and the Reason is not NoWait, the request must wait
+// for Done, SetCost or Configure.
 func (h *HostBudget) Wait(slotless bool, now time.Time) Wait {
 	costRate := h.budget.costRate()
 	switch {
@@ -72,8 +72,8 @@ func (h *HostBudget) Wait(slotless bool, now time.Time) Wait {
 	return Wait{}
 }
 
-// Bottleneck returns how the rate limit or the cost budget delays the last of some requests, which each have the given cost.
-// It is zero if neither does.
+// Bottleneck returns how the rate limit or the cost budget delays the last of some requests, which each have the given
+// cost. It is zero if neither does.
 func (h *HostBudget) Bottleneck(requests, cost float64, now time.Time) (b Bottleneck) {
 	if rps := h.budget.Rate(); rps != unlimitedRPS {
 		first := h.budget.starts.Wait(rps, now)

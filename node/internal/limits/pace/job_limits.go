@@ -8,9 +8,9 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/ratemath"
 )
 
-// A route gives its host high default limits, because its clients would otherwise call the host directly. A backlog of jobs
-// is no such traffic, so the flows with PlainJobs keep the limits of a host without a route. A target that reports its quota,
-// or that paces each tenant itself, needs no such protection.
+// A route gives its host high default limits, because its clients would otherwise call the host directly. A backlog of
+// jobs is no such traffic, so the flows with PlainJobs keep the limits of a host without a route. A target that reports
+// its quota, or that paces each tenant itself, needs no such protection.
 
 // JobLimits limits all flows with PlainJobs together. 0 means no limit.
 type JobLimits struct {

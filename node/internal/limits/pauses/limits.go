@@ -20,8 +20,8 @@ type limitValue struct {
 	RPS           float64 `cbor:"1,keyasint,omitempty"`
 	MaxConcurrent int     `cbor:"2,keyasint,omitempty"`
 	Until         int64   `cbor:"3,keyasint,omitempty"` // Unix ms
-	// Total is unset in a command of v0.13.0, whose limits apply to each node. Such a node may send a copy of a later command
-	// back without it. The command is longer, and so wins the tie.
+	// Total is unset in a command of v0.13.0, whose limits apply to each node. Such a node may send a copy of a later
+	// command back without it. The command is longer, and so wins the tie.
 	Total bool `cbor:"4,keyasint,omitempty"`
 }
 

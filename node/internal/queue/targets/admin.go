@@ -109,7 +109,8 @@ func (s *Service) view(host string, v queue.View) apiwire.Target {
 			t.InFlight += s.Answers(host, time.UnixMilli(o.SetAt))
 		}
 		t.Ordered = &apiwire.Ordered{
-			Paused: o.Paused, RPS: o.RPS, MaxConcurrent: o.MaxConcurrent, Until: o.LimitsUntil, At: o.SetAt, Scope: o.Scope,
+			Paused: o.Paused, RPS: o.RPS, MaxConcurrent: o.MaxConcurrent, Until: o.LimitsUntil, At: o.SetAt,
+			Scope: o.Scope,
 		}
 	}
 	return t

@@ -12,13 +12,14 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// An override for a region or the fleet is divided and lent like an entry of the file, under a key of its own. The file's
-// totals keep their terms, because the override may replace only one of them, or cover only some of their nodes. All methods
-// here require p.mu.
+// An override for a region or the fleet is divided and lent like an entry of the file, under a key of its own. The
+// file's totals keep their terms, because the override may replace only one of them, or cover only some of their nodes.
+// All methods here require p.mu.
 
 func overrideKey(host string) lending.Key { return lending.Key{Host: host, Part: lending.PartOverride} }
 
-// overrideEntry returns a host's override as an entry of the file. It is empty unless the override covers several nodes.
+// overrideEntry returns a host's override as an entry of the file. It is empty unless the override covers several
+// nodes.
 func (p *Policy) overrideEntry(host string) Target {
 	o, found := p.overrides[host]
 	if !found {
@@ -33,8 +34,9 @@ func (p *Policy) overrideEntry(host string) Target {
 		return Target{}
 	}
 	return Target{
-		RPS: o.RPS, MaxConcurrent: o.MaxConcurrent, Written: Written{RPS: o.RPS > 0, MaxConcurrent: o.MaxConcurrent > 0},
-		Shared: file.Shared, Regional: scope == fanout.Region,
+		RPS: o.RPS, MaxConcurrent: o.MaxConcurrent,
+		Written: Written{RPS: o.RPS > 0, MaxConcurrent: o.MaxConcurrent > 0},
+		Shared:  file.Shared, Regional: scope == fanout.Region,
 	}
 }
 

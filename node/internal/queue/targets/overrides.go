@@ -29,7 +29,8 @@ type update struct {
 // Limit overrides the rate and the concurrency of the targets at a host. Zero limits restore the configured ones.
 func (s *Service) Limit(ctx context.Context, host string, limits store.Override) error {
 	return s.submit(ctx, update{host: host, resetTenants: true, edit: func(o *store.Override) {
-		o.RPS, o.MaxConcurrent, o.LimitsUntil, o.Scope = limits.RPS, limits.MaxConcurrent, limits.LimitsUntil, limits.Scope
+		o.RPS, o.MaxConcurrent = limits.RPS, limits.MaxConcurrent
+		o.LimitsUntil, o.Scope = limits.LimitsUntil, limits.Scope
 	}})
 }
 

@@ -163,8 +163,8 @@ func (t total) lowest(other total) (_ total, common bool) {
 }
 
 // sharesWith reports whether another region divides own, the totals of a key. Its defaults do not lower a host's entry,
-// because that region may never call the host. It keeps its part of the fleet's override even if it follows a later one, or
-// lowering one region's limit would raise those of the others.
+// because that region may never call the host. It keeps its part of the fleet's override even if it follows a later
+// one, or lowering one region's limit would raise those of the others.
 func (p *Policy) sharesWith(r *fleetTotals, key lending.Key, own total) bool {
 	theirs := r.of(key)
 	if theirs == own || key.Part == lending.PartOverride {

@@ -60,8 +60,8 @@ func (p *Proxy) Try(ctx context.Context, s intake.Submission) (Result, error) {
 	return c.result(got, state)
 }
 
-// submit lets a direct attempt wait for the limits of its host. The wait is outside the intake, where it would keep the job's
-// idempotency key undecided.
+// submit lets a direct attempt wait for the limits of its host. The wait is outside the intake, where it would keep the
+// job's idempotency key undecided.
 func (p *Proxy) submit(ctx context.Context, s intake.Submission) (intake.Receipt, error) {
 	s.AwaitsHost = !s.Redirected // its origin does not wait that long, and has a queue of its own
 	got, err := p.Intake.Submit(ctx, s)
