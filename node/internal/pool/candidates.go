@@ -169,7 +169,7 @@ func (p *pool) findReady(o *options, want worker.Choice, overtakes bool, c *cond
 		case r.hopDelay == never, m.noRoomForSpill(want.Call, c): // skip this member
 		case isLocal(m) && !m.hasRoomFor(want, c):
 			o.awaitsSlot = o.awaitsSlot || m.takesRequests(c)
-		case !m.hostHasRoom(hostRequest(want.Call), c.now):
+		case !m.hostHasRoom(want.Call, c.now):
 			o.awaitsSlot = true
 		case r.compare(best) < 0:
 			best, o.ready = r, append(p.ready[:0], m)

@@ -55,7 +55,7 @@ func (m *member) maxConcurrent(share targets.PoolShare) int {
 func (m *member) ownSlots(share targets.PoolShare) int {
 	if total := m.slots.total(); total > 0 {
 		held, shares := share.Of(m.backend.URL)
-		if share.RoundsUp && m.static {
+		if share.RoundsUp && m.static { // a lone busy region holds a little less than all shares
 			return (total*min(held, shares) + shares - 1) / shares
 		}
 		return max(total*min(held, shares)/shares, min(held, 1))

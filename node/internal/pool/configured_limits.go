@@ -24,7 +24,7 @@ func (m *member) limitWait(call *placement.Call, now time.Time) time.Duration {
 	if call == nil {
 		return m.limits.Wait(&quota.Amounts{ratelimit.Requests: 1, ratelimit.Tokens: 1}, now)
 	}
-	return max(m.limits.Wait(&call.Demand.Amounts, now), m.hostWait(call, now))
+	return max(m.limits.Wait(&call.Demand.Amounts, now), m.slotlessWait(call, now))
 }
 
 // chargeLimits counts the lease's request. A pool job waits for the limits in its slot, because the queue does not reserve its member.
@@ -53,7 +53,7 @@ func (l *lease) settleLimits(sig *pace.Signal, now time.Time) {
 		used = u.Input + u.Output
 	}
 	l.member.limits.Charge(ratelimit.Tokens, l.charged.factor*(used-l.charged.tokens), now)
-	if l.charged.factor > 0 {
+	if l.charged.factor > 0 { // release calls this again, with no usage
 		l.chargeHost(used, now)
 	}
 	l.charged.factor = 0

@@ -47,12 +47,12 @@ func hostRequest(call *placement.Call) hostlimit.Request {
 
 // hostHasRoom reports whether the limits of the member's host admit a request. If not, the pool is updated when they
 // may.
-func (m *member) hostHasRoom(r hostlimit.Request, now time.Time) bool {
-	return m.sender.Wait(r, now).Reason == pace.NoWait
+func (m *member) hostHasRoom(call *placement.Call, now time.Time) bool {
+	return m.sender.Wait(hostRequest(call), now).Reason == pace.NoWait
 }
 
-// hostWait returns how long the limits of the member's host delay a slotless call, which must ask again by itself.
-func (m *member) hostWait(call *placement.Call, now time.Time) time.Duration {
+// slotlessWait returns how long the member's host delays a slotless call. The limiter wakes no pool for such a call.
+func (m *member) slotlessWait(call *placement.Call, now time.Time) time.Duration {
 	if call == nil || !call.Slotless {
 		return 0
 	}

@@ -59,10 +59,10 @@ func (t *target) allowsDirect(l *tenantQueue, now time.Time) bool {
 		return true
 	case t.sender.Limiter() == nil: // nothing would keep direct attempts from starving the queued jobs
 		return false
-	case t.outage.active.Load():
+	case t.outage.active.Load(): // the jobs wait because the target is down
 		return false
 	}
-	return l == nil || !l.flow().Slowed(now) // the tenant's jobs wait because the target has rejected them
+	return l == nil || !l.flow().Slowed(now) // or the attempt would pass the tenant's Retry-After
 }
 
 // directEnabled reports whether the queue is running, the target is not paused and its breaker is closed. A
@@ -80,8 +80,7 @@ func (t *target) cancelDirect(p *Place) {
 	p.ticket.Cancel(time.Now())
 	t.direct--
 	t.q.counts.inFlight.Add(-1)
-	t.pace.Budget().EndDirect()
-	t.pace.Budget().Done(pace.Signal{}, time.Now())
+	t.pace.Budget().CancelDirect(time.Now())
 }
 
 // IsDirect reports whether an open reservation came from Direct.

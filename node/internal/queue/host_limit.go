@@ -36,7 +36,7 @@ func (t *target) takeTicket(l *tenantQueue, now time.Time) (_ *hostlimit.Ticket,
 	if wait.Reason == pace.NoWait {
 		return ticket, true
 	}
-	t.pace.AwaitHost(wait, now)
+	t.pace.RecordHostWait(wait, now)
 	if r.Slotless {
 		t.arm(now, wait.For)
 	}
@@ -55,7 +55,10 @@ func (q *Queue) AwaitHost(ctx context.Context, target string) *hostlimit.Ticket 
 	return limiter.Await(ctx)
 }
 
-// logHeldJobs tells an operator once why the jobs for a route's host are slower than its calls.
+// manyHeldJobs is a backlog of 10 s at the default rate. A shorter one is not worth a warning.
+const manyHeldJobs = 20
+
+// logHeldJobs logs once why the jobs for a route's host are slower than its calls.
 func (t *target) logHeldJobs() {
 	if t.loggedHeldJobs || !t.pace.HoldsJobs() || t.backlog < manyHeldJobs {
 		return
@@ -64,6 +67,3 @@ func (t *target) logHeldJobs() {
 	t.q.cfg.Logger.Warn("jobs wait for a default limit, which a route does not raise",
 		"remedy", "set rps and max_concurrent under upstreams", "host", t.host)
 }
-
-// manyHeldJobs is the backlog from which logHeldJobs warns.
-const manyHeldJobs = 20

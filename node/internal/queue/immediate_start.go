@@ -80,7 +80,10 @@ func (t *target) acquireNow(p *Place, now time.Time) (slot pace.Slot[*tenantQueu
 	if p.direct {
 		return slot, t.directEnabled(now, p.reroutable) && t.pace.Budget().DepartDirect(now)
 	}
-	if !p.first() || (t.sender.Limiter() != nil && t.pace.Room(p.tenantQueue.flow(), now) == 0) {
+	if !p.first() {
+		return slot, false
+	}
+	if t.sender.Limiter() != nil && t.pace.Room(p.tenantQueue.flow(), now) == 0 { // it must not use up the target's turn
 		return slot, false
 	}
 	ticket, hostAllows := t.takeTicket(p.tenantQueue, now)

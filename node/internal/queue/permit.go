@@ -133,7 +133,6 @@ func (t *target) returnSlot(turn *Turn, s pace.Signal, now time.Time) (opened pa
 	}
 	turn.place.ticket.Done(now)
 	if turn.place.direct {
-		t.pace.Budget().EndDirect()
 		return t.pace.DoneDirect(turn.place.tenantQueue.flow(), s, now)
 	}
 	return t.pace.Done(turn.slot, s, now)

@@ -6,7 +6,7 @@ import "time"
 // still counts against them, and none starts while jobs wait. At any other target, direct attempts pass the waiting
 // jobs, and would starve them at a limit that only the jobs obey. There they do not count against such a limit.
 
-// TakeDirect is Take for a direct attempt, which must end with EndDirect and Done. Any number of direct attempts
+// TakeDirect is Take for a direct attempt, which must end with DoneDirect or CancelDirect. Any number of direct attempts
 // delays the next dispatch by at most one interval plus Slack.
 func (b *Budget) TakeDirect(now time.Time) {
 	b.direct++
@@ -16,8 +16,11 @@ func (b *Budget) TakeDirect(now time.Time) {
 	}
 }
 
-// EndDirect precedes the Done of a direct attempt.
-func (b *Budget) EndDirect() { b.direct-- }
+// CancelDirect ends a direct attempt that was not sent.
+func (b *Budget) CancelDirect(now time.Time) {
+	b.direct--
+	b.Done(Signal{}, now)
+}
 
 // countsDirect reports whether direct attempts count against a limit, given whether that is HostWide.
 func (b *Budget) countsDirect(hostWide bool) bool {

@@ -124,8 +124,8 @@ func (h *HostBudget) Done(c *HostCharge, sent bool, now time.Time) {
 	}
 }
 
-// AwaitHost records that the flow which Next has returned waits for the HostBudget.
-func (t *Target[T]) AwaitHost(w Wait, now time.Time) {
+// RecordHostWait records that the flow which Next has returned waits for the HostBudget.
+func (t *Target[T]) RecordHostWait(w Wait, now time.Time) {
 	if w.Reason == WaitRate {
 		t.recordWait(waitreason.Rate, now)
 	} else {

@@ -94,6 +94,7 @@ func (f *Flow[T]) TakeDirect(inFlight int, now time.Time) bool {
 
 // DoneDirect is Done for a direct attempt of a flow.
 func (t *Target[T]) DoneDirect(f *Flow[T], sig Signal, now time.Time) (opened BreakerKind) {
+	t.budget.direct--
 	if f.limits == nil { // TakeDirect has not counted the attempt
 		f.throttle.take(now)
 	}
