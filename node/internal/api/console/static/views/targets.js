@@ -57,8 +57,8 @@ function buttons(target, report) {
 const limitLabels = { rps: "Requests per second", max_concurrent: "Concurrent requests", ttl_seconds: "Expires after, in seconds" };
 
 function describeOverride({ rps, max_concurrent: slots, until, nodes, scope: reach }, all) {
-  const parts = [rps && rate(rps), slots && `${count(slots)} at once`, reach ? `a total for the ${reach}` : "for each node",
-    until && `until ${time(until)}`];
+  const parts = [rps && rate(rps), slots && `${count(slots)} at once`, until && `until ${time(until)}`,
+    reach ? `a total for the ${reach}` : "for each node"];
   return h("p", {}, `${count(nodes)} of ${plural(all, "node")}: ${parts.filter(Boolean).join(", ")}`);
 }
 
