@@ -47,7 +47,8 @@ func (c *Client) itemError(q request, r batchItem) error {
 // or rejects each job separately. After an error, the node may have accepted some of the jobs, and the caller may safely retry the
 // whole batch. All jobs get the highest durability that any of them asks for: "replicated" before "sync" before "flush".
 //
-// If the node rejects a job for now, it also rejects the later jobs with the same OrderKey. Resend them before the next batch.
+// If the node rejects a job for now, it also rejects the later jobs with the same OrderKey, and those that are After
+// its Group. Resend them before the next batch. An invalid member makes the later jobs After its Group invalid too.
 func (c *Client) SubmitBatch(ctx context.Context, jobs []Submission) ([]BatchResult, error) {
 	bodies := make([]submissionBody, len(jobs))
 	durability := ""

@@ -111,6 +111,9 @@ func queryOf(params map[string]string) url.Values {
 	return query
 }
 
+// pathSegment escapes a name for a path. It also escapes dots, because a dot segment would name another path.
+func pathSegment(name string) string { return strings.ReplaceAll(url.PathEscape(name), ".", "%2E") }
+
 // send sends a request and returns the response, whatever its status. The caller must close the body.
 func (c *Client) send(ctx context.Context, q request) (*http.Response, error) {
 	target := c.base + q.path

@@ -15,6 +15,8 @@ type Job struct {
 	UserID            string            `json:"user_id"`
 	IdempotentKey     string            `json:"idempotent_key,omitzero"`
 	OrderKey          string            `json:"order_key,omitzero"`
+	Group             string            `json:"group,omitzero"`
+	After             string            `json:"after,omitzero"` // the group that the job waits for
 	URL               string            `json:"url"`
 	PoolID            string            `json:"pool_id,omitzero"`
 	Method            string            `json:"method"`

@@ -39,6 +39,11 @@ type Submission struct {
 	Priority string `json:"priority,omitzero"`
 	// OrderKey makes the job wait until the user's earlier jobs with the same order key have finished.
 	OrderKey string `json:"order_key,omitzero"`
+	// Group makes the job a member of the user's group of that name.
+	Group string `json:"group,omitzero"`
+	// After makes the job wait until no member of that group is unfinished, so submit the members first. A POST
+	// without a Body gets their results as JSON.
+	After string `json:"after,omitzero"`
 	// WebhookHeaders are sent with each delivery of the webhook.
 	WebhookHeaders map[string]string `json:"webhook_headers,omitzero"`
 }

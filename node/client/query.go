@@ -35,6 +35,7 @@ type Query struct {
 	Reason         string // a prefix of the failure reason
 	KeyPrefix      string // a prefix of the idempotency key
 	OrderKey       string
+	Group          string // selects a group's members and the jobs after it; needs UserID or a user token
 	// Since and Until bound the time at which a job finished or, while it is unfinished, was accepted. Until is exclusive.
 	Since, Until time.Time
 	// Scope is ScopeNode, ScopeRegion or ScopeFleet. The default is ScopeFleet for one user's jobs, and else ScopeRegion.
@@ -76,6 +77,7 @@ func (q Query) params() url.Values {
 	params := queryOf(map[string]string{
 		"user_id": q.UserID, "status": string(q.Status), "target": q.Target, "webhook": string(q.Webhook), "receiver": q.Receiver,
 		"response_status": q.ResponseStatus, "reason": q.Reason, "key_prefix": q.KeyPrefix, "order_key": q.OrderKey, "scope": q.Scope,
+		"group": q.Group,
 	})
 	for name, at := range map[string]time.Time{"since": q.Since, "until": q.Until} {
 		if !at.IsZero() {

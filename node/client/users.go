@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 	"net/http"
-	"net/url"
-	"strings"
 )
 
 // UserDeletion is the result of DeleteUser.
@@ -51,7 +49,7 @@ type SkippedNode struct {
 //
 // host may be empty. The error is then a fault of kind Conflict if several hosts of a site have a user of that ID.
 func (c *Client) DeleteUser(ctx context.Context, userID, host string) (UserDeletion, error) {
-	path := "/users/" + strings.ReplaceAll(url.PathEscape(userID), ".", "%2E") // a dot segment would name another path
+	path := "/users/" + pathSegment(userID)
 	query := queryOf(map[string]string{"host": host})
 	return fetch[UserDeletion](ctx, c, request{method: http.MethodDelete, path: path, query: query})
 }

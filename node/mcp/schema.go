@@ -68,6 +68,10 @@ func jobFields() map[string]schema {
 		},
 		"order_key": text("The user's jobs with the same order_key run one at a time, in the order of acceptance. " +
 			"Enqueue them one after another, not in parallel. Omit it for independent requests."),
+		"group": text("Makes the job a member of the user's group of this name, which a job with after can wait for. " +
+			"Use a new name for each set of jobs. Omit it for independent requests."),
+		"after": text("The job waits until no member of this group is unfinished. Enqueue it once the members are " +
+			"accepted, not in parallel with them. A POST without a body gets the members' results as JSON."),
 		"priority": {
 			Type: "string", Enum: []string{"high", "normal", "low"},
 			Description: "The order among the user's waiting jobs for the same API. The default is normal.",

@@ -60,6 +60,15 @@ def test_job_waits_for_its_order_key(client: aquifer.Client, job: aquifer.Submis
     assert client.cancel_jobs(user_id=job["user_id"], order_key=7) == [second["job_id"], first]
 
 
+def test_group_is_counted_and_cancelled(client: aquifer.Client, job: aquifer.Submission) -> None:
+    user, name = job["user_id"], "a/.."
+    client.submit(**job | {"idempotent_key": "a", "group": name, "delay_ms": 3_600_000})
+    client.submit(**job | {"idempotent_key": "b", "after": name})
+    assert [j.get("after") for j in client.list_jobs(user_id=user, group=name)] == [name, None]
+    assert client.group(name, user_id=user) == {"group": name, "total": 1, "queued": 1, "completed": 0, "failed": 0}
+    assert client.cancel_group(name, user_id=user)["cancelled"] == 2
+
+
 def test_docstring_names_each_method_with_a_filter() -> None:
     methods = [name for name in vars(aquifer.Client) if name.endswith("_jobs")]
     assert methods

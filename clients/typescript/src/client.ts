@@ -1,6 +1,17 @@
 import { Backoff } from "./backoff.ts";
 import { AquiferError, checkStatus, SkippedNodesError } from "./error.ts";
-import type { HeaderChanges, Job, JobEvent, JobFilter, Outcome, Receipt, Submission, UserDeletion } from "./job.ts";
+import type {
+  GroupCancellation,
+  GroupCounts,
+  HeaderChanges,
+  Job,
+  JobEvent,
+  JobFilter,
+  Outcome,
+  Receipt,
+  Submission,
+  UserDeletion,
+} from "./job.ts";
 import { type MapOptions, Mapper } from "./map.ts";
 import { OwnerCache } from "./owners.ts";
 import { persist, resumable } from "./resume.ts";
@@ -36,6 +47,11 @@ export interface CallOptions {
 export interface WatchOptions extends CallOptions {
   /** Leaves the job's webhook alone. Otherwise the node skips the webhook if this call receives the result as the job finishes. */
   observe?: boolean | undefined;
+}
+
+export interface GroupOptions extends CallOptions {
+  /** The user whose group it is. Required unless the client has a user token. */
+  user_id?: string | number | undefined;
 }
 
 interface BatchResult {
@@ -89,7 +105,8 @@ export class Client {
   /**
    * Submits up to 1,000 jobs, and returns a receipt or an error for each, in order.
    *
-   * After a 429 or a 5xx, the later jobs with that job's `order_key` get 503. Resend them before the next batch.
+   * After a 429 or a 5xx, the later jobs with that job's `order_key`, or `after` its `group`, get 503. Resend them
+   * before the next batch. After an invalid member, the later jobs `after` its group get 400.
    */
   async batch(jobs: readonly Submission[], options: CallOptions = {}): Promise<(Receipt | AquiferError)[]> {
     return receiptsOf(await (await this.#send("POST", "/jobs/batch", options, { jobs })).json());
@@ -119,6 +136,19 @@ export class Client {
   /** Cancels a job and returns it. A job that has finished in another way gives status 409. */
   async cancel(id: string, options: CallOptions = {}): Promise<Job> {
     return (await this.#send("POST", `${jobPath(id)}/cancel`, options)).json();
+  }
+
+  /** Counts the members of a user's group. It gives status 503 while a node that may have members is absent. */
+  async group(name: string, options: GroupOptions = {}): Promise<GroupCounts> {
+    return (await this.#send("GET", groupPath(name, "", options), options)).json();
+  }
+
+  /**
+   * Cancels the jobs after a user's group, through all later stages, and then its members.
+   * For an hour, each new job that names the group is cancelled too.
+   */
+  async cancelGroup(name: string, options: GroupOptions = {}): Promise<GroupCancellation> {
+    return (await this.#send("POST", groupPath(name, "/cancel", options), options)).json();
   }
 
   /** Runs a finished job again as a new job. A repeat returns the same job as a duplicate, unless `again` is set. */
@@ -161,10 +191,8 @@ export class Client {
    * It is safe to repeat. A `SkippedNodesError` means that the user's jobs may still run on some nodes.
    */
   async deleteUser(userId: string, options: CallOptions & { host?: string } = {}): Promise<UserDeletion> {
-    // A URL parser resolves dot segments, even escaped ones.
-    if (/^\.{0,2}$/.test(userId ?? "")) throw new TypeError(`userId must be an ID, got ${JSON.stringify(userId)}`);
     const query = options.host === undefined ? "" : `?${new URLSearchParams({ host: options.host })}`;
-    const response = await this.#send("DELETE", `/users/${encodeURIComponent(userId)}${query}`, options);
+    const response = await this.#send("DELETE", `/users/${segment(userId, "userId must be an ID")}${query}`, options);
     const done: UserDeletion & Pick<Page, "skipped_nodes"> & { may_still_run?: boolean } = await response.json();
     if (done.may_still_run) throw new SkippedNodesError(new Map(done.skipped_nodes?.map((n) => [n.node_id, n.error])));
     return done;
@@ -344,7 +372,16 @@ function receiptsOf<T = Receipt>({ results }: { results: BatchResult[] }): (T | 
 }
 
 function jobPath(id: string): string {
-  // A URL parser resolves dot segments, and the path would then name another route.
-  if (!id || id === "." || id === "..") throw new TypeError(`id must be a job ID, got ${JSON.stringify(id)}`);
-  return `/jobs/${encodeURIComponent(id)}`;
+  return `/jobs/${segment(id, "id must be a job ID")}`;
+}
+
+function groupPath(name: string, action: string, { user_id }: GroupOptions): string {
+  const query = user_id === undefined ? "" : `?${new URLSearchParams({ user_id: String(user_id) })}`;
+  return `/groups/${segment(name, 'name must not be empty, "." or ".."')}${action}${query}`;
+}
+
+/** Escapes a name for a path. A URL parser resolves dot segments, even escaped ones, so those break the rule. */
+function segment(name: string, rule: string): string {
+  if (/^\.{0,2}$/.test(name ?? "")) throw new TypeError(`${rule}, got ${JSON.stringify(name)}`);
+  return encodeURIComponent(name);
 }

@@ -19,7 +19,7 @@ export {
 } from "../../../websocket/js/aquifer.mjs";
 export { ReplayEventSource } from "../../../websocket/js/event-source.mjs";
 export { type ReplayInit, replayFetch, resumeAnswer } from "../../../websocket/js/replay-fetch.mjs";
-export { type CallOptions, Client, type ClientOptions, type WatchOptions } from "./client.ts";
+export { type CallOptions, Client, type ClientOptions, type GroupOptions, type WatchOptions } from "./client.ts";
 export { AquiferError, MapError, SkippedNodesError } from "./error.ts";
 export type * from "./job.ts";
 export type { MapOptions, MapProgress } from "./map.ts";

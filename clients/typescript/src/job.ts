@@ -32,6 +32,10 @@ export interface Submission {
   priority?: "high" | "normal" | "low";
   /** The user's jobs with the same order key run one at a time, in order. Await each submission, or use one batch. */
   order_key?: string | number;
+  /** Makes the job a member of the user's group of that name. */
+  group?: string;
+  /** The job waits for that group's members, so submit those first. A POST without a body gets `GroupResults`. */
+  after?: string;
   execute_before?: number;
   execute_after?: number;
   delay_ms?: number;
@@ -52,6 +56,8 @@ export interface JobFilter {
   /** A prefix of the idempotency key. */
   key_prefix?: string;
   order_key?: string | number;
+  /** Selects a group's members and the jobs after it. It needs `user_id` or a user token. */
+  group?: string;
   /** With "pending", a cancellation drops webhooks instead. */
   webhook?: WebhookStatus["state"];
   /** `host` or `host:port`, as in the webhook URL. */
@@ -110,6 +116,9 @@ export interface Job {
   /** Absent for normal. */
   priority?: "high" | "low";
   order_key?: string;
+  group?: string;
+  /** The group that the job waits for. */
+  after?: string;
   /** Why the job failed. */
   reason?: string;
   redrive_of?: string;
@@ -206,6 +215,42 @@ export interface Failed extends Partial<Completed> {
 
 /** How a job ended. This is also the body of a webhook. */
 export type Outcome = ({ status: "completed" } & Completed) | ({ status: "failed" } & Failed);
+
+/** The members of a group by their status. `failed` includes the cancelled ones. */
+export interface GroupCounts {
+  group: string;
+  total: number;
+  queued: number;
+  completed: number;
+  failed: number;
+}
+
+export interface GroupCancellation {
+  group: string;
+  /** The members and later jobs that this request has ended, on the nodes that have responded. */
+  cancelled: number;
+}
+
+/** The body that the target of a job with `after` gets, if the job is a POST without a body of its own. */
+export interface GroupResults extends Omit<GroupCounts, "queued"> {
+  /** In the order of acceptance. */
+  jobs: MemberResult[];
+}
+
+/** How a member of a group ended. */
+export interface MemberResult {
+  job_id: string;
+  idempotent_key: string;
+  status: "completed" | "failed";
+  /** Why the job failed. */
+  reason?: string;
+  /** Absent if there was no response. */
+  response_status?: number;
+  body: string;
+  /** Present if the body is not UTF-8. */
+  body_encoding?: "base64";
+  body_truncated?: boolean;
+}
 
 interface EventData {
   proxy_fallback: { job_id: string; reason: string; upstream_status?: number };

@@ -85,3 +85,15 @@ test("a job waits for its order key", async () => {
   await client.submit(endpoint().job({ user_id, order_key: 8, delay_ms: 3_600_000 }));
   assert.deepEqual(await client.cancelJobs({ user_id, order_key: 7 }), [job_id, first.job_id]);
 });
+
+test("a group is counted and cancelled", async () => {
+  const [user_id, group] = [randomUUID(), "a/b"];
+  await client.batch([
+    endpoint().job({ user_id, idempotent_key: "member", group, delay_ms: 3_600_000 }),
+    endpoint().job({ user_id, idempotent_key: "answer", after: group }),
+  ]);
+  assert.deepEqual(await keys({ user_id, group }), ["answer", "member"]);
+  assert.deepEqual(await client.group(group, { user_id }), { group, total: 1, queued: 1, completed: 0, failed: 0 });
+  assert.equal((await client.cancelGroup(group, { user_id })).cancelled, 2);
+  await assert.rejects(client.cancelGroup("..", { user_id }), TypeError);
+});

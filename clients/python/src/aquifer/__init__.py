@@ -9,6 +9,8 @@ from ._run import Run, RunOptions, run, start
 from ._schema import (
     Appended,
     Attempt,
+    GroupCancellation,
+    GroupCounts,
     Job,
     JobFilter,
     Progress,
@@ -37,6 +39,8 @@ __all__ = [
     "Client",
     "Event",
     "GapError",
+    "GroupCancellation",
+    "GroupCounts",
     "InvalidSignatureError",
     "Job",
     "JobFilter",

@@ -17,6 +17,8 @@ from ._response import BodySource
 from ._schema import (
     Appended,
     Durability,
+    GroupCancellation,
+    GroupCounts,
     Job,
     JobFilter,
     Receipt,
@@ -94,10 +96,13 @@ class API:
         params = {**where, "all": "true"} if every_job else where
         return Pages(self._filtered("DELETE", "/jobs", params), "deleted", self.patience)
 
+    def group(self, method: str, name: str, user_id: str | int | None, suffix: str = "") -> httpx2.Request:
+        url = f"{self._base}/groups/{_segment('name', name)}{suffix}"
+        params = {} if user_id is None else {"user_id": user_id}
+        return self._http.build_request(method, url, params=params, headers=self._headers)
+
     def delete_user(self, user_id: str, host: str | None) -> httpx2.Request:
-        if not user_id:
-            raise ValueError("user_id must not be empty")
-        name = quote(user_id, safe="").replace(".", "%2E")  # a dot segment would name another path
+        name = _segment("user_id", user_id)
         params = {} if host is None else {"host": host}
         request = self._http.build_request("DELETE", f"{self._base}/users/{name}", params=params, headers=self._headers)
         request.extensions["timeout"]["read"] = None  # a user may have many jobs
@@ -144,6 +149,12 @@ def encode_job(job: Submission) -> bytes:
     return _json(fields).encode()
 
 
+def _segment(argument: str, value: str) -> str:
+    if not value:
+        raise ValueError(f"{argument} must not be empty")
+    return quote(value, safe="").replace(".", "%2E")  # a dot segment would name another path
+
+
 def _texts(name: Mapping[str, object]) -> dict[str, str]:
     # The node rejects an empty value. Dropping a None instead would name another session.
     return {key: "" if value is None else str(value) for key, value in name.items()}
@@ -183,6 +194,14 @@ def decode_user_deletion(response: httpx2.Response) -> UserDeletion:
     if done.get("may_still_run"):
         raise SkippedNodesError({node["node_id"]: node["error"] for node in done["skipped_nodes"]})
     return cast(UserDeletion, done)
+
+
+def decode_group(response: httpx2.Response) -> GroupCounts:
+    return cast(GroupCounts, decode(response, "total"))
+
+
+def decode_group_cancellation(response: httpx2.Response) -> GroupCancellation:
+    return cast(GroupCancellation, decode(response, "cancelled"))
 
 
 def decode_job(response: httpx2.Response) -> Job:

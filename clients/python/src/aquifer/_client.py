@@ -15,6 +15,8 @@ from ._api import (
     decode_appended,
     decode_appended_batch,
     decode_batch,
+    decode_group,
+    decode_group_cancellation,
     decode_job,
     decode_receipt,
     decode_user_deletion,
@@ -31,6 +33,8 @@ from ._retry import DEFAULT_PATIENCE
 from ._schema import (
     Appended,
     Durability,
+    GroupCancellation,
+    GroupCounts,
     Job,
     JobFilter,
     Receipt,
@@ -84,7 +88,8 @@ class Client:
     ) -> list[Receipt | APIError]:
         """Submit up to 1,000 jobs, and return a receipt or an error for each, in the same order.
 
-        After a 429 or a 5xx, the later jobs with that job's order_key get 503. Resend them before the next batch.
+        After a 429 or a 5xx, the later jobs with that job's order_key, or after its group, get 503. Resend them before
+        the next batch. After an invalid member, the later jobs after its group get 400.
         """
         return decode_batch(self._sender.send(self._api.batch(jobs, durability)))
 
@@ -95,6 +100,17 @@ class Client:
     def cancel(self, job_id: str) -> Job:
         """End an unfinished job and return it. A job that has finished in another way gives status 409."""
         return decode_job(self._sender.send(self._api.job("POST", job_id, "/cancel")))
+
+    def group(self, name: str, *, user_id: str | int | None = None) -> GroupCounts:
+        """Count the members of a user's group. It gives status 503 while a node that may have members is absent."""
+        return decode_group(self._sender.send(self._api.group("GET", name, user_id)))
+
+    def cancel_group(self, name: str, *, user_id: str | int | None = None) -> GroupCancellation:
+        """Cancel the jobs after a user's group, through all later stages, and then its members.
+
+        For an hour, each new job that names the group is cancelled too. It is safe to repeat.
+        """
+        return decode_group_cancellation(self._sender.send(self._api.group("POST", name, user_id, "/cancel")))
 
     def redrive(
         self, job_id: str, *, headers: Headers = None, webhook_headers: Headers = None, again: bool = False
@@ -261,6 +277,14 @@ class AsyncClient:
     async def cancel(self, job_id: str) -> Job:
         """See Client.cancel."""
         return decode_job(await self._sender.send(self._api.job("POST", job_id, "/cancel")))
+
+    async def group(self, name: str, *, user_id: str | int | None = None) -> GroupCounts:
+        """See Client.group."""
+        return decode_group(await self._sender.send(self._api.group("GET", name, user_id)))
+
+    async def cancel_group(self, name: str, *, user_id: str | int | None = None) -> GroupCancellation:
+        """See Client.cancel_group."""
+        return decode_group_cancellation(await self._sender.send(self._api.group("POST", name, user_id, "/cancel")))
 
     async def redrive(
         self, job_id: str, *, headers: Headers = None, webhook_headers: Headers = None, again: bool = False

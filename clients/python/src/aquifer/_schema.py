@@ -25,6 +25,8 @@ class Submission(TypedDict, total=False):
     cost: float
     priority: Literal["high", "normal", "low"]
     order_key: str | int  # the user's jobs with the same order key run one at a time, in order
+    group: str  # makes the job a member of the user's group of that name
+    after: str  # the job waits for that group's members; a POST without a body gets their results
     execute_before: int
     execute_after: int
     delay_ms: int
@@ -42,6 +44,7 @@ class JobFilter(TypedDict, total=False):
     reason: str  # a prefix
     key_prefix: str
     order_key: str | int
+    group: str  # its members and the jobs after it; needs user_id or a user token
     webhook: str  # with "pending", a cancellation drops webhooks instead
     receiver: str  # the host of the webhook URL
     since: int
@@ -134,6 +137,8 @@ class Job(TypedDict):
     user_id: str
     idempotent_key: NotRequired[str]
     order_key: NotRequired[str]
+    group: NotRequired[str]
+    after: NotRequired[str]
     method: str
     url: str
     pool_id: NotRequired[str]
@@ -164,6 +169,23 @@ class Job(TypedDict):
     waiting: NotRequired[Waiting]
     attempts: list[Attempt]
     result: NotRequired[Result]
+
+
+class GroupCounts(TypedDict):
+    """The members of a group by their status. failed includes the cancelled ones."""
+
+    group: str
+    total: int
+    queued: int
+    completed: int
+    failed: int
+
+
+class GroupCancellation(TypedDict):
+    """The number of members and later jobs that a cancellation has ended, on the nodes that have responded."""
+
+    group: str
+    cancelled: int
 
 
 class SessionName(TypedDict, total=False):
