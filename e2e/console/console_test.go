@@ -158,6 +158,24 @@ func TestAJobLinksToItsOrderKey(t *testing.T) {
 	p.see("2 jobs")
 }
 
+func TestAGroupIsCountedAndCancelled(t *testing.T) {
+	t.Parallel()
+	const group, url = markup + "/?", "http://api.example.com/"
+	n := startNode(t)
+	n.submit(2, client.Submission{UserID: "ada", URL: url, Group: group, DelayMS: 3_600_000})
+	summary := n.submit(1, client.Submission{UserID: "ada", URL: url, After: group, Group: "summaries"})
+	report := n.submit(1, client.Submission{UserID: "ada", URL: url, After: "summaries"})
+	p := openConsole(n, "#/jobs/"+summary)
+	p.see("Waiting: unfinished group.", "summaries", group)
+	p.press(`#view a[href*="onerror"]`)
+	p.see("3 jobs")
+	p.waitFor(tile("Unfinished") + `.startsWith("2")`)
+	p.act("Cancel group", group)
+	p.confirm("4 jobs cancelled")
+	p.waitFor(tile("Failed") + `.startsWith("2")`)
+	n.expect("GET", "/jobs/"+report, `"reason":"cancelled"`)
+}
+
 func TestEnterAToken(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "AQUIFER_API_TOKENS=example-api-token", "AQUIFER_ADMIN_TOKENS=example-admin-token")

@@ -10,7 +10,7 @@ const pageSize = 200;
 const labels = {
   user_id: "User ID", target: "Target", key_prefix: "Key starts with", order_key: "Order key",
   reason: "Reason starts with", status: "Status", webhook: "Webhook", receiver: "Receiver",
-  response_status: "Response",
+  response_status: "Response", group: "Group",
 };
 
 /** Returns the parameters of the job list that the node can filter by. */

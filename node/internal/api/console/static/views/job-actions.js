@@ -30,12 +30,12 @@ const redrive = (status, reason) => ({
 
 /** Returns the actions for the list's parameters. The node cannot filter by duration, so such a list has none. */
 function actionsFor(parameters) {
-  const { status, webhook, reason, receiver } = filterOf(parameters);
+  const { status, webhook, reason, receiver, group } = filterOf(parameters);
   if (Number(parameters.min_seconds) > 0) return [];
   const finishedOnly = reason || (status && status !== "queued") || (webhook && webhook !== "none");
   const onlyRedelivers = webhook && status === "completed"; // a job that has worked must not run for its webhook
   return [
-    !finishedOnly && cancel,
+    !finishedOnly && !group && cancel, // a group has its own button, because this one would start its later stages
     status !== "queued" && webhookListActions(webhook, receiver),
     status !== "queued" && !onlyRedelivers && redrive(status ?? "failed", reason),
   ].flat().filter(Boolean);

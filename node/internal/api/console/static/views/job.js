@@ -73,6 +73,7 @@ function waited({ progress: p }) {
 }
 
 const jobLink = (id) => id && link(href(`jobs/${id}`), code(id));
+const groupLink = (job, group) => group && link(href("jobs", { user_id: job.user_id, group }), code(group));
 
 function waiting({ progress, waiting: { for: coarseReason, position, eta_ms: eta, waits_for: current } }) {
   const reason = progress?.wait_reason ?? coarseReason;
@@ -116,6 +117,8 @@ function request(job) {
     ["User", link(href("user", { user_id: job.user_id }), job.user_id)],
     ["Idempotency key", !job.request_withheld && job.idempotent_key && code(job.idempotent_key)],
     ["Order key", job.order_key && link(href("jobs", { user_id: job.user_id, order_key: job.order_key }), code(job.order_key))],
+    ["Group", groupLink(job, job.group)],
+    ["After group", groupLink(job, job.after)],
     ["Accepted", time(job.created_at)],
     ["Not before", job.execute_after > 0 && time(job.execute_after)],
     ["Deadline", job.execute_before > 0 && time(job.execute_before)],

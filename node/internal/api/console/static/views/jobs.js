@@ -9,6 +9,7 @@ import { href, navigate } from "../router.js";
 import { fleetSwitch, inScope, scope } from "../scope.js";
 import { maskURLs } from "../secrets.js";
 import { filterOf } from "./bulk-dialog.js";
+import { cancelGroupButton, groupCounts, loadGroup } from "./group.js";
 import { bulkButtons } from "./job-actions.js";
 import { destination, shortUser, statusBadge, statusCode } from "./job-summary.js";
 import { reasonName } from "./wait-reasons.js";
@@ -26,11 +27,12 @@ const minRestMS = 1500;
 
 export async function load({ parameters }) {
   const start = Date.now();
-  const [found, health] = await Promise.all([search(parameters), get("health").catch(() => ({}))]); // a draining node responds with 503
+  const [found, group, health] = await Promise.all([search(parameters), loadGroup(parameters),
+    get("health").catch(() => ({}))]); // a draining node responds with 503
   const took = Date.now() - start;
   const clustered = Boolean(health.cluster) || found.scope === "fleet";
   const restUntil = Date.now() + Math.max(minRestMS, found.searched ? restFactor * took : 0);
-  return { ...found, clustered, restUntil };
+  return { ...found, group: !found.error && group, clustered, restUntil };
 }
 
 export const isLive = ({ error, restUntil }) => !error && Date.now() >= restUntil && !isBeingRead();
@@ -72,15 +74,17 @@ export function view(data, { parameters, stats }) {
   return [
     heading(title, `The jobs and calls ${where}, newest first. ${isBeingRead() ? "Updates are paused." : "The list updates itself."}`,
       fleetSwitch(data),
+      data.group && cancelGroupButton(parameters),
       bulkButtons(data, parameters, where),
       h("button", { onclick: openByID }, "Open by ID")),
     missingNodes(data.scope === "fleet" ? data.skipped.concat(data.left_out ?? []) : data.skipped),
-    stats.started_at && !data.clustered && counts(stats),
+    data.group ? groupCounts(data.group) : stats.started_at && !data.clustered && counts(stats),
     filters("jobs",
       field("User ID", { name: "user_id", value: parameters.user_id ?? "" }),
       field("Target", { name: "target", value: parameters.target ?? "", placeholder: "host or host:port" }),
       field("Key starts with", { name: "key_prefix", value: parameters.key_prefix, placeholder: "idempotency key" }),
       field("Order key", { name: "order_key", value: parameters.order_key ?? "" }),
+      field("Group", { name: "group", value: parameters.group ?? "", placeholder: "needs a user ID" }),
       field("Reason starts with", { name: "reason", value: parameters.reason, placeholder: "such as cancelled" }),
       field("Response", { name: "response_status", value: parameters.response_status, placeholder: "401 or 5xx" }),
       field("Took at least", { name: "min_seconds", type: "number", min: 0, step: "any", value: parameters.min_seconds ?? "", placeholder: "seconds" }),

@@ -19,6 +19,7 @@ const reasons = {
   backoff: ["retry backoff", "An attempt failed, and the node pauses before a retry."],
   delay: ["delayed start", "The client asked for a later start."],
   order: ["earlier job in order", "An earlier job with the same order key has not finished."],
+  group: ["unfinished group", "The job runs after a group, and a member of that group has not finished."],
   failover: ["failover", "Another backend stalled or rejected the call first."],
   user_max_concurrent: ["user has no free slot", "The user's other calls use all slots that the route allows a user."],
   user_tpm: ["user's token rate", "The user's tokens for each minute are spent."],

@@ -1,0 +1,43 @@
+// The counts of the group that the jobs list is filtered by, and the button that cancels the group.
+
+import { openDialog } from "../actions.js";
+import { get, postPage } from "../api.js";
+import { code, facts, notice, tiles } from "../components.js";
+import { h } from "../dom.js";
+import { count, plural } from "../format.js";
+
+const path = (group) => `groups/${encodeURIComponent(group)}`;
+
+/** A browser resolves a dot segment, even an escaped one, so it cannot address a group of that name. */
+const isAddressable = (group) => Boolean(group) && group !== "." && group !== "..";
+
+/** Returns the group's counts, or the error that the node has responded with. Without a group it returns nothing. */
+export async function loadGroup({ group, user_id }) {
+  if (!isAddressable(group)) return undefined;
+  return get(path(group), { user_id }).catch((error) => ({ error }));
+}
+
+export function groupCounts(counts) {
+  if (counts.error) return notice("warn", "The group cannot be counted:", `${counts.error.message}.`);
+  return tiles(
+    ["Members", count(counts.total), "of the group, in all regions"],
+    ["Unfinished", count(counts.queued), "waiting or running"],
+    ["Completed", count(counts.completed)],
+    ["Failed", count(counts.failed), "or cancelled"]);
+}
+
+export function cancelGroupButton({ group, user_id }) {
+  const onclick = () => openDialog({
+    title: "Cancel this group?",
+    text: ["The fleet cancels the jobs after the group, through all later stages, and then its members, whatever the ",
+      "other filters are. For an hour, it also cancels each new job that names the group."],
+    fields: facts([["User ID", user_id && code(user_id)], ["Group", code(group)]]),
+    submit: "Cancel group",
+    danger: true,
+    action: async () => {
+      const { cancelled } = await postPage(`${path(group)}/cancel`, { user_id });
+      return `${plural(cancelled, "job")} cancelled.`;
+    },
+  });
+  return h("button", { class: "danger", "data-key": "Cancel group", onclick }, "Cancel group");
+}
