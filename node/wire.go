@@ -62,7 +62,7 @@ func (n *instance) buildSteps(p *parts, port string) []func(context.Context) err
 		jobs      = &jobWiring{e, &p.jobs, &p.storage, &p.transport, &p.telemetry, &p.limits, &p.pool, &p.models, &p.batches}
 		peers     = &peerWiring{e, &p.peers, &p.storage, &p.transport, &p.telemetry, &p.limits, &p.pool, &p.jobs, n.reloads, &p.sockets, &p.batches}
 		control   = &controlPlaneWiring{e, new(controlPlaneParts), &p.storage, &p.transport, &p.telemetry, p.jobs.backlog, port}
-		sockets   = &socketWiring{e, &p.sockets, &p.storage, &p.transport, &p.limits, &p.models, &p.jobs, &p.peers, &p.calls}
+		sockets   = &socketWiring{e, &p.sockets, &p.storage, &p.transport, &p.limits, &p.models, &p.jobs, &p.peers, &p.calls, n.embedded}
 		intake    = &intakeWiring{e, &p.intake, &p.telemetry, &p.storage, &p.transport, &p.limits, &p.jobs, &p.peers}
 		routes    = &routeWiring{e, &p.calls, &p.storage, &p.limits, &p.pool, &p.models, &p.jobs, &p.peers, &p.sockets, &p.intake, n.reloads}
 		batches   = &batchWiring{e, &p.batches, &p.storage, &p.models, &p.jobs, &p.peers}

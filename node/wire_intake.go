@@ -115,8 +115,9 @@ func (w *intakeWiring) newIntake(meter *inbound.Meter) *intake.Intake {
 	if meter != nil {
 		c.Inserted = meter.Inserted
 	}
+	c.Queued = w.jobs.live.Add
 	if o := w.observer(); o != nil {
-		c.Queued = o.queued
+		c.Queued = func(j *job.Job) { w.jobs.live.Add(j); o.queued(j) }
 	}
 	if w.peers.failover != nil {
 		w.peers.failover.ExtendIntake(&c)

@@ -20,6 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/pace"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/resultroom"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/livejobs"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/regionkeys"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue"
 	"github.com/aquifer-fleet/aquifer/node/internal/queue/agenda"
@@ -81,6 +82,7 @@ type jobParts struct {
 	watch      fleetjobs.JobWatch
 	clients    *relay.Clients
 	hub        *events.Hub
+	live       *livejobs.Registry // nil without WebSockets
 
 	regionKeys *regionkeys.Service // nil unless jobs move between regions
 
@@ -281,8 +283,10 @@ func (w *jobWiring) newCompletion() *worker.Ending {
 	c.WaitReason = w.longestWaitReason
 	c.Files = w.storage.bodies
 	c.History = w.storage.history
+	c.Dispatched = func(s job.Snapshot) { w.live.Add(s.Job) } // its transcript may have expired, or been lost
 	if o := w.observer(); o != nil {
-		c.Dispatched, c.Finished = o.dispatched, func(s job.Snapshot) { w.jobFinished(s); o.ended(s) }
+		c.Dispatched = func(s job.Snapshot) { w.live.Add(s.Job); o.dispatched(s) }
+		c.Finished = func(s job.Snapshot) { w.jobFinished(s); o.ended(s) }
 	}
 	return worker.NewEnding(c)
 }

@@ -120,6 +120,7 @@ func (w *peerWiring) jobJoined(j *job.Job) {
 	}
 	w.batches.service.Joined(j)
 	w.jobArrived(j)
+	w.jobs.live.Add(j)
 	if w.jobs.order.Covers(j) {
 		w.jobs.order.Changed(j)
 	}

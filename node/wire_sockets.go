@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -60,6 +61,7 @@ type socketWiring struct {
 	jobs      *jobParts
 	peers     *peerParts
 	calls     *lifecycle.Calls
+	embedded  http.Handler
 }
 
 // build registers the WebSocket proxy and its transcript store, if they are enabled.
@@ -96,7 +98,7 @@ func (w *socketWiring) build(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cfg.Cluster = routing
+	cfg.Cluster, cfg.Jobs = routing, w.newLiveReader()
 	if w.memoryLimit() > 0 {
 		cfg.Memory = w.storage.gate
 	}

@@ -2,11 +2,15 @@ package node
 
 import (
 	"context"
+	"sync"
 
 	"github.com/aquifer-fleet/aquifer/internal/sitesession"
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
+	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/transcripts"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/livejobs"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/worker/webhook"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -18,8 +22,11 @@ import (
 const (
 	// eventOverhead is more than the fields of a job's event beside its payload take, in bytes.
 	eventOverhead = 256
-	// pendingPage is how many jobs pendingJobs reads at once.
+	// pendingPage is how many jobs eachSessionJob reads at once.
 	pendingPage = 1000
+	// A live job's text has at most maxTextBytes in one message. That must also fit the limit on messages, even if JSON
+	// needs maxEscapeBytes for each byte.
+	minTextBytes, maxTextBytes, maxEscapeBytes = 256, 16 << 10, 6
 )
 
 // addTranscriptRoutes registers the routes that write, list, export and delete transcripts, and lets jobs write too.
@@ -47,6 +54,7 @@ func (w *socketWiring) addTranscriptRoutes(s transcript.Store, onDisk bool, serv
 		Name: "transcripts", Routes: reader.Routes(),
 		Configure: func(c *api.Config) { c.Timeline.Sessions = reader.SessionsOf },
 	})
+	w.addLiveRegistry(server)
 	waits := webhook.NewSessionWaits(w.jobs.scheduler.RetryEarly)
 	w.register(feature{Name: "session deliveries", Run: func(ctx context.Context) error {
 		// The causes of the waits are not stored, so an attempt finds them again. After an error, it only comes later.
@@ -72,20 +80,52 @@ func (w *socketWiring) checkSession(a sitesession.Address) error {
 // pendingJobs counts the jobs that are yet to write to a user's sessions.
 func (w *socketWiring) pendingJobs(ctx context.Context, user string) (n int, _ error) {
 	for _, q := range []store.Query{{Status: job.Queued}, {Webhook: job.WebhookPending}} {
-		q.Limit = pendingPage
-		q.Hints.Receiver = job.SessionReceiver
-		for first := true; first || !q.Before.IsZero(); first = false {
-			page, err := w.storage.store.List(ctx, q)
-			if err != nil {
-				return n, err
+		err := w.eachSessionJob(ctx, q, func(j *job.Job) {
+			if sitesession.AddressOf(j.Request.Session().ID()).User == user {
+				n++
 			}
-			for _, s := range page.Jobs {
-				if r := &s.Job.Request; r.ToSession() && sitesession.AddressOf(r.Session().ID()).User == user {
-					n++
-				}
-			}
-			q.Before = page.Next
+		})
+		if err != nil {
+			return n, err
 		}
 	}
 	return n, nil
+}
+
+// eachSessionJob visits the jobs of a query whose outcome goes to a session, newest first.
+func (w *socketWiring) eachSessionJob(ctx context.Context, q store.Query, visit func(*job.Job)) error {
+	q.Limit = pendingPage
+	q.Hints.Receiver = job.SessionReceiver
+	for first := true; first || !q.Before.IsZero(); first = false {
+		page, err := w.storage.store.List(ctx, q)
+		if err != nil {
+			return err
+		}
+		for _, s := range page.Jobs {
+			if s.Job.Request.ToSession() {
+				visit(s.Job)
+			}
+		}
+		q.Before = page.Next
+	}
+	return nil
+}
+
+// addLiveRegistry makes this node's jobs live in their sessions.
+func (w *socketWiring) addLiveRegistry(server *websocket.Server) {
+	w.jobs.live = livejobs.NewRegistry(w.jobs.records, server.ApplyAt)
+	w.register(feature{Name: "live jobs", Run: func(ctx context.Context) error {
+		var recovering sync.WaitGroup
+		defer recovering.Wait()
+		// A crash may have preceded a job's registration. After an error, the job is live from its next attempt on.
+		recovering.Go(func() { _ = w.eachSessionJob(ctx, store.Query{Status: job.Queued}, w.jobs.live.Add) })
+		w.jobs.live.Run(ctx)
+		return nil
+	}})
+}
+
+// newLiveReader returns the part through which sockets read and cancel live jobs.
+func (w *socketWiring) newLiveReader() *livejobs.Reader {
+	textBytes := min(max(w.cfg.WebSocket.MaxMessageBytes/maxEscapeBytes, minTextBytes), maxTextBytes)
+	return livejobs.NewReader(auth.Grant(w.embedded, mux.API), int(textBytes))
 }

@@ -3,6 +3,7 @@ package websocket
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
@@ -33,6 +34,8 @@ type Change struct {
 	OtherHost string `cbor:"12,keyasint,omitempty"`
 	// Incomplete adds a marker, because the session has had messages that this transcript lacks.
 	Incomplete bool `cbor:"13,keyasint,omitempty"`
+	// Live, in place of an event, is the ID of a job that is live in the session until the event with its outcome.
+	Live string `cbor:"14,keyasint,omitempty"`
 }
 
 // RetiredPrefix is in no host's name.
@@ -40,8 +43,11 @@ const RetiredPrefix = " "
 
 // Writes reports whether the change does more than look.
 func (c *Change) Writes() bool {
-	return c.MessageID != "" || c.Host != "" || c.OtherHost != "" || c.Starts || c.Incomplete
+	return c.adds() || c.Host != "" || c.OtherHost != "" || c.Starts || c.Incomplete
 }
+
+// adds reports whether the change has an event or a live job.
+func (c *Change) adds() bool { return c.MessageID != "" || c.Live != "" }
 
 // Applied is the result of a Change.
 type Applied struct {
@@ -92,10 +98,10 @@ func (s *Server) ApplyHere(ctx context.Context, c Change) (done Applied, _ error
 		}
 	}
 	err := s.shared.Live.For(c.Session).Do(ctx, func(ctx context.Context) (err error) {
-		if c.MessageID == "" || c.Lost || c.Host != "" {
+		if !c.adds() || c.Lost || c.Host != "" {
 			done, err = s.prepare(ctx, c)
 		}
-		if c.MessageID != "" && err == nil && (c.Host == "" || c.Host == done.Host) {
+		if c.adds() && err == nil && (c.Host == "" || c.Host == done.Host) {
 			done, err = s.append(ctx, c)
 		}
 		return err
@@ -147,6 +153,11 @@ func (s *Server) prepare(ctx context.Context, c Change) (Applied, error) {
 }
 
 func (s *Server) append(ctx context.Context, c Change) (Applied, error) {
+	if c.Live != "" {
+		b := transcript.Batch{Live: c.Live, Tenant: transcript.TenantOf(c.Session, "")}
+		receipt, err := s.cfg.Store.Append(ctx, c.Session, b)
+		return Applied{Epoch: receipt.Epoch, Host: c.Host}, err
+	}
 	event := transcript.Entry{
 		Direction: transcript.FromBackend, Type: protocol.TypeEvent, MessageID: c.MessageID, Payload: c.Payload,
 		RecordedAt: time.Now().UnixMilli(),
@@ -154,6 +165,9 @@ func (s *Server) append(ctx context.Context, c Change) (Applied, error) {
 	b := transcript.Batch{
 		Entries: []transcript.Entry{event}, Unique: true, KeepUntil: c.KeepUntil, Chat: true,
 		Tenant: transcript.TenantOf(c.Session, ""),
+	}
+	if event.IsResult() {
+		b.Ended = strings.TrimPrefix(c.MessageID, protocol.PrefixJob)
 	}
 	receipt, err := s.shared.Append(ctx, c.Session, b)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/cafile"
+	"github.com/aquifer-fleet/aquifer/websocket/internal/session"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
 )
 
@@ -46,6 +47,8 @@ type Config struct {
 	Memory MemoryBudget
 	// Cluster routes each session to one node. It is nil for a single node, and if all nodes share their Store.
 	Cluster *Cluster
+	// Jobs serves the sockets with live=true. It is for nodes, and other programs leave it nil.
+	Jobs Jobs
 
 	// DefaultUpstream is the backend URL for handshakes that name none.
 	DefaultUpstream string
@@ -103,6 +106,9 @@ func (c Config) withDefaults() Config {
 	}
 	return c
 }
+
+// Jobs reads and cancels the jobs that are live in sessions.
+type Jobs = session.Jobs
 
 // MemoryBudget is memory that a Server shares with the rest of its process. It is safe for concurrent use.
 type MemoryBudget interface {

@@ -147,6 +147,9 @@ func (s *Server) upgrade(
 	}
 	sess.OnClientLeft = func() { s.vacate(place) }
 	sess.Returning, sess.OnUnrecorded = q.resumes(), s.onUnrecorded(q)
+	if q.live && q.window.until == nil {
+		sess.ShowJobs()
+	}
 	done := func() { s.release(place) }
 	switch {
 	case q.window.until != nil:

@@ -26,6 +26,7 @@ type request struct {
 	epoch         *uint64 // nil if not given
 	gapMessage    bool    // a replay gap is reported on the socket
 	heartbeats    bool
+	live          bool // the socket shows the session's live jobs
 	parts         bool // long messages are sent in parts
 	relay         bool // the session may be unrecorded
 	storeUnusable bool // the store must not grow, or the transcript is on an absent node
@@ -137,6 +138,9 @@ func parseQuery(raw string) (q request, err error) {
 		return q, err
 	}
 	if q.parts, err = parseSwitch(params, "parts"); err != nil {
+		return q, err
+	}
+	if q.live, err = parseSwitch(params, protocol.ParamLive); err != nil {
 		return q, err
 	}
 	onFailure := params.Get(protocol.ParamOnStoreFailure)

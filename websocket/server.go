@@ -122,7 +122,7 @@ func New(cfg Config) *Server {
 		Blocked:          func(err error) bool { return errors.Is(err, ErrBlocked) },
 		HandshakeTimeout: cfg.HandshakeTimeout, StoreTimeout: cfg.StoreTimeout, ReconnectMax: cfg.ReconnectMax, ReadBatch: cfg.ReadBatch,
 		SharedStore: cfg.SharedStore, HoldGrace: cfg.HoldGrace, MaxHeld: cfg.MaxHeld, HoldBytes: cfg.HoldBytes, HoldEntries: cfg.HoldEntries,
-		MaxHoldTime: maxHoldTime, OutageTimeout: outageTimeout,
+		MaxHoldTime: maxHoldTime, OutageTimeout: outageTimeout, Jobs: cfg.Jobs,
 		DeadSocketTime: socket.DeadTime(cfg.PingInterval),
 		Metrics:        session.NewMetrics(cfg.Registerer), Logger: cfg.Logger,
 	}

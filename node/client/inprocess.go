@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -75,6 +76,8 @@ type pipeResponseWriter struct {
 	status   int         // 0 if the handler panicked before it responded
 	sent     http.Header // snapshot of header when the response started
 	panicErr error       // the handler's panic
+	// aborted is set once a write has failed or has a deadline in the past, which is how a handler breaks a response.
+	aborted atomic.Bool
 }
 
 func (a *pipeResponseWriter) serve(h http.Handler, r *http.Request) {
@@ -109,7 +112,11 @@ func (a *pipeResponseWriter) WriteHeader(status int) {
 // Write returns when the client has read all of p.
 func (a *pipeResponseWriter) Write(p []byte) (int, error) {
 	a.start(http.StatusOK)
-	return a.conn.Write(p)
+	n, err := a.conn.Write(p)
+	if err != nil {
+		a.aborted.Store(true)
+	}
+	return n, err
 }
 
 // FlushError is for http.ResponseController. It only starts the response, because writes are not buffered.
@@ -119,7 +126,12 @@ func (a *pipeResponseWriter) FlushError() error {
 }
 
 // SetWriteDeadline is for http.ResponseController.
-func (a *pipeResponseWriter) SetWriteDeadline(t time.Time) error { return a.conn.SetWriteDeadline(t) }
+func (a *pipeResponseWriter) SetWriteDeadline(t time.Time) error {
+	if !t.IsZero() && t.Before(time.Now()) {
+		a.aborted.Store(true)
+	}
+	return a.conn.SetWriteDeadline(t)
+}
 
 // pipeBody is the client's end of an in-process response body.
 type pipeBody struct {
@@ -135,6 +147,8 @@ func (b *pipeBody) Read(p []byte) (int, error) {
 	switch {
 	case errors.Is(err, io.EOF) && b.writer.panicErr != nil:
 		err = b.writer.panicErr
+	case errors.Is(err, io.EOF) && b.writer.aborted.Load():
+		err = io.ErrUnexpectedEOF
 	case errors.Is(err, io.ErrClosedPipe) && b.ctx.Err() != nil:
 		err = b.ctx.Err()
 	}

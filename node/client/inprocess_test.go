@@ -134,3 +134,18 @@ func TestInProcessSkipsEarlyHints(t *testing.T) {
 		t.Errorf("the status is %d", resp.StatusCode)
 	}
 }
+
+func TestInProcessBodyFailsIfTheHandlerAbortsIt(t *testing.T) {
+	transport := client.InProcess(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, "the start")
+		http.NewResponseController(w).SetWriteDeadline(time.Unix(1, 0))
+	}))
+	resp, err := (&http.Client{Transport: transport}).Get("http://localhost/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if body, err := io.ReadAll(resp.Body); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("got %q and %v", body, err)
+	}
+}

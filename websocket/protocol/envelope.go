@@ -43,6 +43,10 @@ type Envelope struct {
 	Code int `json:"code,omitempty"`
 	// Subprotocol is the one that a raw backend has selected, in the status connected.
 	Subprotocol string `json:"subprotocol,omitempty"`
+	// JobID is that of a message of TypeJob or TypeCancel, and of the error for the latter.
+	JobID string `json:"job_id,omitempty"`
+	// JobUpdate is nil unless the message is of TypeJob.
+	*JobUpdate
 }
 
 // Parse decodes a message, the body of a rejected handshake or the reason of a 1013 close. It ignores unknown fields and
@@ -63,12 +67,17 @@ func ParseInbound(data []byte) (Envelope, error) {
 		Payload        json.RawMessage `json:"payload"`
 		MaxConnections int             `json:"max_connections"`
 		ConnectRPS     float64         `json:"connect_rps"`
+		JobID          json.RawMessage `json:"job_id"` // other types may have any value there
 	}
 	err := decode(data, &in)
-	return Envelope{
+	e := Envelope{
 		Type: in.Type, MessageID: in.MessageID, CausedBy: in.CausedBy, Payload: in.Payload,
 		MaxConnections: in.MaxConnections, ConnectRPS: in.ConnectRPS,
-	}, err
+	}
+	if e.Type == TypeCancel && err == nil && jsonv2.Unmarshal(in.JobID, &e.JobID) != nil {
+		err = fmt.Errorf("job_id must be a string, got %.64q", []byte(in.JobID))
+	}
+	return e, err
 }
 
 func decode[T any](data []byte, into *T) error {
@@ -143,7 +152,10 @@ func (e *Envelope) AppendJSON(b []byte) []byte {
 		o = append(strconv.AppendFloat(o.name("connect_rps"), e.ConnectRPS, 'g', -1, 64), ',')
 	}
 	o = o.text("epoch", e.Epoch).cursor("oldest", e.Oldest).cursor("newest", e.Newest).integer("earlier", e.Earlier)
-	o = o.integer("code", int64(e.Code)).text("subprotocol", e.Subprotocol)
+	o = o.integer("code", int64(e.Code)).text("subprotocol", e.Subprotocol).text("job_id", e.JobID)
+	if e.JobUpdate != nil {
+		o = e.appendTo(o)
+	}
 	if last := len(o) - 1; o[last] == ',' {
 		o = o[:last]
 	}
@@ -167,7 +179,7 @@ func (o object) integer(name string, value int64) object {
 	if value == 0 {
 		return o
 	}
-	return append(strconv.AppendInt(o.name(name), value, 10), ',')
+	return o.count(name, value)
 }
 
 func (o object) cursor(name string, value Cursor) object {

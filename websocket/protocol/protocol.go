@@ -29,6 +29,8 @@ const (
 	// ParamBackend set to BackendNone makes the session an inbox, which only servers and jobs write to.
 	ParamBackend = "backend"
 	BackendNone  = "none"
+	// ParamLive set to "true" asks for messages of TypeJob, and allows TypeCancel.
+	ParamLive = "live"
 )
 
 // Headers of the handshakes.
@@ -83,6 +85,10 @@ const (
 	TypeCommandRelayed Type = "command_relayed"
 	// TypeHeartbeat is the node's first message after ParamHeartbeat, and is repeated every 5 s. It is not recorded.
 	TypeHeartbeat Type = "heartbeat"
+	// TypeJob has news of a job that is live in the session: see JobUpdate. It is not recorded.
+	TypeJob Type = "job"
+	// TypeCancel is a client's request to cancel the live job with job_id, and the groups that it waits for.
+	TypeCancel Type = "cancel"
 )
 
 // State is the state in a status message.
@@ -130,6 +136,10 @@ const (
 	ReasonOwnerLost Reason = "owner_lost"
 	// ReasonBackendRefused means that the backend responded to the handshake with the status in code, 401 or 403.
 	ReasonBackendRefused Reason = "backend_refused"
+	// ReasonNotLive means that the job_id of a cancel message is not that of a live job of the session.
+	ReasonNotLive Reason = "not_live"
+	// ReasonCancelFailed means that the job with job_id may go on. The client may send its cancel message again.
+	ReasonCancelFailed Reason = "cancel_failed"
 )
 
 // Reasons of a loss marker, besides ReasonBackendLost, ReasonBackendProtocol and ReasonDraining.

@@ -11,7 +11,7 @@
 //	settled    answered by the backend, or reported to the client as maybe_executed
 //
 // Beside the entries, a store keeps one opaque string for each transcript, Connections. The proxy derives loss markers from it,
-// and shares a raw backend's connection through it.
+// and shares a raw backend's connection through it. It also keeps the IDs of the jobs that are live in the session.
 //
 // pebblelog and valkeylog implement the contract, and transcripttest checks an implementation.
 package transcript
@@ -211,7 +211,13 @@ type Batch struct {
 	Chat bool
 	// Tenant becomes that of the transcript, unless it has one.
 	Tenant Tenant
+	// Live is the ID of a job to add to Page.Live, unless a Unique batch has recorded its result. Beyond MaxLive, it
+	// replaces the oldest. Ended is the ID of one to remove. Either may be empty, and neither has a space.
+	Live, Ended string
 }
+
+// MaxLive is the most live jobs of a transcript.
+const MaxLive = 64
 
 // Swap replaces a transcript's Connections. If their value is not Old, nothing of the batch is applied.
 type Swap struct{ Old, New string }
@@ -219,9 +225,10 @@ type Swap struct{ Old, New string }
 // Wakes reports whether a watcher depends on the store to learn of b.
 func (b *Batch) Wakes(watcher string) bool { return watcher != b.Writer && watcher != b.Informed }
 
-// Signals reports whether other writers must learn of b: it has a backend entry, queues a command or changes the Connections.
+// Signals reports whether other writers must learn of b: it has a backend entry, queues a command, adds a live job or
+// changes the Connections.
 func (b *Batch) Signals() bool {
-	return b.Swap != nil && b.Swap.Old != b.Swap.New ||
+	return b.Live != "" || (b.Swap != nil && b.Swap.Old != b.Swap.New) ||
 		slices.ContainsFunc(b.Entries, func(e Entry) bool { return e.Direction == FromBackend || !b.Claim })
 }
 
@@ -259,4 +266,6 @@ type Page struct {
 	Bounds
 	Entries     []Entry
 	Connections string
+	// Live has the IDs of the live jobs, oldest first.
+	Live []string
 }

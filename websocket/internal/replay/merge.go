@@ -211,6 +211,14 @@ func (m *Merge) Ready() bool {
 	return len(m.entries) > 0 || len(m.notices) > 0 && m.due(m.notices[0].after)
 }
 
+// NextID returns the message_id of the entry that Next would return, or "" if it would return none.
+func (m *Merge) NextID() string {
+	if len(m.entries) == 0 || (len(m.notices) > 0 && m.due(m.notices[0].after)) {
+		return ""
+	}
+	return m.entries[0].MessageID
+}
+
 // Next returns the next message for the client, if one is ready.
 func (m *Merge) Next() (protocol.Envelope, bool) {
 	if len(m.notices) > 0 && m.due(m.notices[0].after) {

@@ -18,6 +18,7 @@ type client struct {
 	tracker  *tracker
 	holder   *holder
 	backlog  *backlog
+	jobs     *liveJobs // nil unless Session.ShowJobs has preceded Start
 
 	// Start sets these two, and they never change.
 	conn   *socket.Conn
@@ -56,7 +57,7 @@ func (c *client) Start(conn *socket.Conn, after protocol.Cursor, bounds transcri
 	}
 	c.merge.Commands = c.site.Commands
 	c.largePages = bounds.Newest > after.Seq
-	if c.stale {
+	if c.stale || (c.jobs != nil && bounds != transcript.Bounds{}) { // only a page lists the live jobs
 		c.merge.Wake()
 	}
 	onDead := func() { c.lockAndDrop(clientGone) }
@@ -82,6 +83,10 @@ func (c *client) read() {
 func (c *client) onMessage(kind websocket.MessageType, data []byte) {
 	e, err := parse(kind, data, checkCommand)
 	if c.atSite() && c.updateDeparture(&e) {
+		return
+	}
+	if err == nil && e.Type == protocol.TypeCancel {
+		c.cancelJob(e.JobID)
 		return
 	}
 	if err == nil && c.raw {
@@ -143,6 +148,7 @@ func (c *client) Drop(e ending) {
 		return
 	}
 	c.left = true
+	c.jobs.Stop()
 	c.merge.Discard()
 	c.recorder.Account()
 	c.mon.Spawn(func() {
@@ -172,6 +178,7 @@ func (c *client) closeAfterDelivery(current func() ending) {
 	if current().code == 0 {
 		c.mon.Unlocked(c.conn.Abort)
 	}
+	c.jobs.Stop()
 	c.mon.Await(func() bool { return !c.delivering })
 	c.life.Finalize()
 	e := current()

@@ -94,15 +94,23 @@ func (c *client) deliver() bool {
 	if c.left || cutShort {
 		return false
 	}
+	if update := c.jobs.Take(); update != nil {
+		return c.send(update) == nil
+	}
+	if c.jobs.Delays(c.merge.NextID()) {
+		return c.jobs.Ready()
+	}
 	e, ok := c.merge.Next()
 	if !ok {
 		c.confirmReports()
-		return c.catchUp()
+		return c.catchUp() || c.jobs.Ready()
 	}
 	position, size := e.StreamID, len(e.Payload)
 	err := c.send(&e)
 	switch {
 	case err != nil: // the reader takes what the client sent before, and then ends the session
+	case e.State == protocol.StateReplayComplete:
+		c.jobs.Begin()
 	case e.MovesCursor():
 		c.backlog.Deliver(position, size)
 		if strings.HasPrefix(e.MessageID, protocol.PrefixJob) {
@@ -126,7 +134,7 @@ func (c *client) send(e *protocol.Envelope) (err error) {
 	switch {
 	case c.writing > budget.FreeBytes && !unrecorded:
 		err = c.sendLarge(e, position)
-	case c.merge.Ready():
+	case c.merge.Ready() && !c.jobs.Delays(c.merge.NextID()):
 		c.beginWrite()
 		c.mon.Unlocked(func() { err = c.conn.SendMore(e) })
 	default:
@@ -167,6 +175,7 @@ func (c *client) catchUp() bool {
 	if c.tracker.EndIfReplaced(page.Connections) {
 		return false
 	}
+	c.jobs.Follow(page.Live)
 	size := sizeOf(page.Entries)
 	c.largePages = size > budget.FreeBytes
 	c.entryBytes = size / max(len(page.Entries), 1)

@@ -23,8 +23,11 @@ func parse(kind websocket.MessageType, data []byte, check func(*protocol.Envelop
 	return e, err
 }
 
-// checkCommand is CheckClient, and also accepts an unrecorded command.
+// checkCommand is CheckClient, and also accepts an unrecorded command and a cancellation.
 func checkCommand(e *protocol.Envelope) error {
+	if e.Type == protocol.TypeCancel {
+		return nil
+	}
 	command := *e
 	if command.Type == protocol.TypeRelay {
 		command.Type = protocol.TypeCommand

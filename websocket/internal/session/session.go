@@ -12,6 +12,7 @@
 //	tracker   stores which backend connections are open, and whose, and marks those that may have lost messages
 //	holder    keeps a raw backend's connection for followers and for a client that may return
 //	follower  uses another socket's connection to a raw backend
+//	liveJobs  reads the responses of the session's live jobs, if the client has asked for them
 //	bypass    relays both directions while the store is unavailable, if the client has asked for that
 //
 // The capitalized methods of a part are all that the others may use. One monitor guards all parts, because a recorded batch must

@@ -31,6 +31,8 @@ type Shared struct {
 	CommandMemory, EventMemory *budget.Pool
 	// SessionContext derives the context of a session's dial. It may be nil.
 	SessionContext func(ctx context.Context, sessionID string) context.Context
+	// Jobs may be nil.
+	Jobs Jobs
 	// Blocked reports whether a dial error is permanent.
 	Blocked func(error) bool
 

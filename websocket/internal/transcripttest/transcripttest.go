@@ -40,6 +40,7 @@ func Run(t *testing.T, open Open) {
 		{"unique batches drop repeated backend messages", lasting, uniqueness},
 		{"a cursor before trimmed commands is covered", transcript.Retention{MaxEntries: 10, TTL: time.Hour}, trimmedCommands},
 		{"watchers are woken by other writers", lasting, watching},
+		{"a job is live until its result", lasting, liveJobs},
 		{"a catalog lists and reads transcripts", lasting, catalog},
 		{"a transcript is deleted with its commands", lasting, deletion},
 		{"old entries are trimmed with their commands", transcript.Retention{MaxEntries: 10, TTL: time.Hour}, trimming},

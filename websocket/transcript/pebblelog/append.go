@@ -3,6 +3,8 @@ package pebblelog
 import (
 	"cmp"
 	"errors"
+	"slices"
+	"strings"
 
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 	"github.com/aquifer-fleet/aquifer/websocket/transcript"
@@ -44,6 +46,9 @@ func (t *txn) append(s sessionKey, session string, b transcript.Batch) (r transc
 	if b.Claim {
 		h.Queued = 0
 	}
+	if err := t.updateLive(s, &h, &b); err != nil {
+		return r, err
+	}
 	if err := errors.Join(t.settle(s, &h, b.Reported), t.trim(s, &h, before.Newest+1)); err != nil {
 		return r, err
 	}
@@ -52,6 +57,26 @@ func (t *txn) append(s sessionKey, session string, b transcript.Batch) (r transc
 		return r, nil
 	}
 	return r, t.set(s.prefix(kindHead), &h)
+}
+
+// updateLive applies Batch.Live and Batch.Ended.
+func (t *txn) updateLive(s sessionKey, h *head, b *transcript.Batch) error {
+	if b.Live == "" && b.Ended == "" {
+		return nil
+	}
+	live := slices.DeleteFunc(strings.Fields(h.Live), func(id string) bool { return id == b.Ended })
+	if b.Live != "" && !slices.Contains(live, b.Live) {
+		var result command
+		key := s.idOf(&transcript.Entry{Type: protocol.TypeEvent, MessageID: protocol.PrefixJob + b.Live})
+		if err := t.get(key, &result); err != nil {
+			return err
+		}
+		if result.Seq == 0 {
+			live = append(live, b.Live)
+		}
+	}
+	h.Live = strings.Join(live[max(len(live)-transcript.MaxLive, 0):], " ")
+	return nil
 }
 
 // record adds one entry. A command is added as queued.

@@ -19,7 +19,7 @@ func (s *Store) Header(ctx context.Context, key transcript.Key) (transcriptmove.
 		h, err := t.headOf(key)
 		header = transcriptmove.Header{
 			Summary: summary, Connections: h.Connections, FirstQueued: cmp.Or(h.Queued, h.Newest+1),
-			Chat: h.Chat, Tenant: h.Tenant, Read: h.Read,
+			Chat: h.Chat, Tenant: h.Tenant, Read: h.Read, Live: h.Live,
 		}
 		err = errors.Join(err, t.ids(s, func(id []byte, c command) error {
 			header.IDs = append(header.IDs, transcriptmove.ID{Name: string(id), Seq: c.Seq, Settled: c.Settled})

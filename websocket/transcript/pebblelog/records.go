@@ -94,6 +94,8 @@ type head struct {
 	// User is the userHash under which the index has the transcript, or 0.
 	User uint64    `cbor:"25,keyasint,omitempty"`
 	Copy copyState `cbor:"26,keyasint,omitzero"`
+	// Live has the IDs of the live jobs, separated by spaces.
+	Live string `cbor:"27,keyasint,omitempty"`
 }
 
 func (h head) bounds() transcript.Bounds {

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -125,7 +126,7 @@ func (t *txn) current(s sessionKey, session string, seen protocol.Cursor, markLo
 	err = errors.Join(err, t.expireAt(s, h.Expires), t.set(s.prefix(kindID), id), t.index(s, &h, session))
 	if old.Expires > milliseconds(t.now) && markLoss {
 		marker := transcript.Marker(protocol.Envelope{Reason: protocol.ReasonTranscriptLost}, t.now)
-		h.Newest, h.Connections = 1, old.Connections
+		h.Newest, h.Connections, h.Live = 1, old.Connections, old.Live
 		err = errors.Join(err, t.set(s.entry(1), (*entry)(&marker)))
 	}
 	err = errors.Join(err, t.set(s.prefix(kindHead), &h))
@@ -163,6 +164,7 @@ func (t *txn) read(s sessionKey, after protocol.Cursor, limit int) (page transcr
 		return page, err
 	}
 	page.Bounds, page.Connections = h.bounds(), h.Connections
+	page.Live = slices.Collect(strings.FieldsSeq(h.Live))
 	if after.Epoch != h.Epoch || after.Seq >= h.Newest {
 		return page, nil
 	}

@@ -6,6 +6,8 @@ import "github.com/aquifer-fleet/aquifer/websocket/transcript"
 type Header struct {
 	transcript.Summary
 	Connections string
+	// Live has the IDs of the live jobs, separated by spaces.
+	Live string
 	// FirstQueued is the number from which on all commands are queued. It follows the newest entry if none is.
 	FirstQueued uint64
 	Chat        bool

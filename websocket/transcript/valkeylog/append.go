@@ -187,12 +187,12 @@ func (s *Store) appendCall(w *writer, a *pending, at time.Time) (call, error) {
 	if err == nil {
 		id, err = w.cipher.seal(fieldSession, []byte(w.session))
 	}
-	args := append(make([]string, 0, 21+len(a.Reported)+7*len(a.Entries)),
+	args := append(make([]string, 0, 23+len(a.Reported)+7*len(a.Entries)),
 		a.number, now, decimal(r.TTL.Milliseconds()), decimal(a.keepReceipt.Milliseconds()),
 		strconv.Itoa(r.MaxEntries), decimal(cmp.Or(r.MaxBytes, unlimited)), unsigned(a.Seen.Epoch), unsigned(a.Seen.Seq), string(flags),
 		w.channel, s.keyIDs, swap[0], swap[1], swap[2], now, strconv.Itoa(len(a.Reported)),
 		id, decimal(max(a.KeepUntil-at.UnixMilli(), 0)), decimal(r.Chats.TTL.Milliseconds()), decimal(int64(a.Tenant)),
-		decimal(knownMax))
+		decimal(knownMax), a.Live, a.Ended)
 	args = append(args, a.Reported...)
 	for i := range a.Entries {
 		args = a.appendEntry(args, i)

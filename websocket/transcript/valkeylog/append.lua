@@ -1,6 +1,6 @@
 -- KEYS[6] holds the number and the reply of the writer's last append, so that a retry records nothing twice.
 -- They are followed by Valkey's maxmemory and the time at which INFO found half of it free, or 0. routine.lua leaves only the number.
--- ARGV: the twenty-one values below, the reported IDs, and seven fields for each entry.
+-- ARGV: the twenty-three values below, the reported IDs, and seven fields for each entry.
 -- Returns {bounds, {number, kind} for each entry, the claimed commands, connections, state, the size limit, 1 if memory is short,
 -- the permit for routine.lua or 0, maxmemory, the result of unindexed}, or {} if routine.lua has recorded the batch.
 -- State is 0, 1 if earlier commands are still queued, 2 after a conflict, or 3 if there is no room for the entries.
@@ -10,7 +10,8 @@ local max_entries, max_bytes = tonumber(ARGV[5]), tonumber(ARGV[6])
 local seen_epoch, seen_seq, flags, channel, key_ids = tonumber(ARGV[7]), tonumber(ARGV[8]), ARGV[9], ARGV[10], ARGV[11]
 local swap_salt, swap_old, swap_new, sent_at = ARGV[12], ARGV[13], ARGV[14], tonumber(ARGV[15])
 local session, keep_ms, chat_ms, tenant, known_max = ARGV[17], tonumber(ARGV[18]), tonumber(ARGV[19]), ARGV[20], tonumber(ARGV[21])
-local first_reported, first_entry = 22, 22 + tonumber(ARGV[16])
+local live, ended = ARGV[22], ARGV[23]
+local first_reported, first_entry = 24, 24 + tonumber(ARGV[16])
 -- The flags: c claim, u unique, m mark a loss, w swap, s signal, r leave a receipt, h half of known_max has just been free,
 -- t chat, n chats keep any number of entries, z chats keep any size, p a permit is wanted.
 local function flag(letter)
@@ -193,6 +194,9 @@ for i = first_entry, #ARGV, 7 do
 end
 for i = first_reported, first_entry - 1 do
   settle(ARGV[i])
+end
+if live ~= '' or ended ~= '' then
+  update_live(live, ended)
 end
 
 if head.newest == newest_before and #claimed == 0 and not swapped then

@@ -221,11 +221,13 @@ func TestImportJoinsATranscriptThatHasStartedMeanwhile(t *testing.T) {
 	runUntilStopped(t, disk.Run)
 	disk.Append(t.Context(), "s", claim(command("question", "question"), event("word", "word")))
 	disk.Append(t.Context(), "s", result(1, "one"))
+	disk.Append(t.Context(), "s", transcript.Batch{Live: "earlier"})
 	h, _ := disk.Header(t.Context(), transcript.KeyOf("s"))
 	for _, keys := range []string{"", newKey} {
 		s := startWith(t, valkeytest.Start(t).URL(), chats, keys)
 		start := claim(transcript.Marker(protocol.Envelope{Reason: protocol.ReasonTranscriptLost}, time.Now()), command("sent", "sent"))
 		start.Swap = &transcript.Swap{New: "live"}
+		start.Live = "later"
 		for _, b := range []transcript.Batch{start, result(1, "repeat"), result(2, "two"), batch(command("queued", "queued"))} {
 			mustAppend(t, s, "s", b)
 		}
@@ -238,6 +240,9 @@ func TestImportJoinsATranscriptThatHasStartedMeanwhile(t *testing.T) {
 		state, got := mustOpen(t, s, "s"), payloads(t, s, "s")
 		if got != `"question""word""one""sent""two""queued"` || state.Epoch <= before.Epoch || state.Connections != "live" {
 			t.Errorf("got %s and %+v", got, state)
+		}
+		if page, _ := s.Read(t.Context(), "s", protocol.Cursor{}, 1); fmt.Sprint(page.Live) != "[earlier later]" {
+			t.Errorf("the live jobs are %q", page.Live)
 		}
 		if state.Queued != 1 || len(state.Unanswered) != 2 || mustAppend(t, s, "s", result(2, "")).Outcomes[0].Seq != 5 {
 			t.Errorf("the IDs have not moved with their entries: %+v", state)

@@ -7,6 +7,7 @@
 --            epoch, newest                the cursor of the last entry
 --            claimed                      commands up to this number are not queued
 --            connections                  see Batch.Swap
+--            live                         the IDs of the live jobs, separated by spaces
 --            run_epoch, run_first, run_end  the trimmed entries from run_first to before run_end were commands
 --            bytes, weighed               the size of the entries, and the cursor at which it was right. Earlier releases omit both
 --            pin, pin_writer, pin_until   the first command that a writer has claimed and is about to read
@@ -160,6 +161,22 @@ end
 local function bounds(head)
   local oldest = math.max(1, head.newest + 1 - redis.call('XLEN', stream))
   return {head.epoch, oldest, head.newest, oldest == head.run_end and oldest - head.run_first or 0, head.jumps}
+end
+
+-- update_live adds the live jobs in one list of IDs, and removes one. It leaves out a job whose result is recorded.
+local function update_live(added, ended)
+  local max_live = 64 -- transcript.MaxLive
+  local before, live, seen = redis.call('HGET', meta, 'live') or '', {}, {[ended] = true}
+  for id in string.gmatch(before .. ' ' .. added, '%S+') do
+    if not seen[id] and not redis.call('ZSCORE', commands, '\255eventjob:' .. id) then
+      live[#live + 1] = id
+    end
+    seen[id] = true
+  end
+  local after = table.concat(live, ' ', math.max(1, #live + 1 - max_live))
+  if after ~= before then
+    redis.call('HSET', meta, 'live', after)
+  end
 end
 
 -- unsettled returns {number, ID} of the unsettled commands with a number in (after, upto], in order.

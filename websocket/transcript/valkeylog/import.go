@@ -140,7 +140,7 @@ func (p *importProgress) headFields(r transcript.Retention) ([]string, error) {
 		"bytes", decimal(p.bytes), "weighed", p.cursor(p.Newest),
 		"history_epoch", epoch, "history", "disk", "jumps", p.Jumps,
 		"kept", "", "updated", decimal(p.Updated.UnixMilli()), "read", p.cursor(p.Read),
-		"imported", p.At(p.Newest).String(),
+		"imported", p.At(p.Newest).String(), "live", p.Live,
 	}
 	if p.Chat {
 		fields = append(fields, "chat", decimal(r.Chats.TTL.Milliseconds()))

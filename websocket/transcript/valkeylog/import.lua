@@ -74,9 +74,10 @@ local function join()
   return changed, bytes
 end
 
-local changed, more_bytes
+local changed, more_bytes, more_live
 if existing then
   changed, more_bytes = join()
+  more_live = redis.call('HGET', meta, 'live') or ''
   ttl = math.max(ttl, redis.call('PTTL', meta))
 end
 redis.call('UNLINK', unpack(KEYS, 1, 5))
@@ -90,6 +91,7 @@ redis.call('HSET', meta, unpack(ARGV, first_head, first_id - 1))
 if existing then
   redis.call('HSET', meta, unpack(changed))
   redis.call('HINCRBY', meta, 'bytes', more_bytes)
+  update_live(more_live, '')
   redis.call('PUBLISH', channel, '')
 end
 extend({}, ttl)

@@ -1,9 +1,9 @@
 -- ARGV: the cursor's epoch and number, the most entries, the payload bytes at which to stop.
--- Returns {bounds, entries, connections}.
+-- Returns {bounds, entries, connections, the live jobs}.
 local epoch, after, limit, room = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4])
 local head = load()
 if not head then
-  return {{0, 0, 0, 0, ''}, {}, ''}
+  return {{0, 0, 0, 0, ''}, {}, '', ''}
 end
 local entries, retained = {}, bounds(head)
 after = math.max(after, retained[2] - 1) -- all entries may be trimmed
@@ -18,4 +18,4 @@ while epoch == head.epoch and after < head.newest and #entries < limit and room 
     end
   end
 end
-return {retained, entries, head.connections}
+return {retained, entries, head.connections, redis.call('HGET', meta, 'live') or ''}

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/valkey-io/valkey-go"
@@ -160,8 +162,9 @@ func decodePermit(reply []valkey.ValkeyMessage, r transcript.Receipt, sent time.
 
 func decodePage(reply []valkey.ValkeyMessage, c cipher) (transcript.Page, error) {
 	d := decoder{cipher: c}
-	reply = d.exactly(3, reply)
+	reply = d.exactly(4, reply)
 	page := transcript.Page{Bounds: d.bounds(reply[0]), Connections: d.connections(reply[2])}
+	page.Live = slices.Collect(strings.FieldsSeq(d.text(reply[3])))
 	for _, element := range d.list(reply[1]) {
 		page.Entries = append(page.Entries, d.entry(element))
 	}

@@ -40,7 +40,8 @@ func (p *permit) covers(b *transcript.Batch, failedAt time.Time) bool {
 	fits := len(b.Entries) > 0 && r.Newest+uint64(len(b.Entries)) <= p.lastSeq
 	keepsTTL := b.KeepUntil == 0 && (p.chat || !b.Chat)
 	follows := isServerAppend(b) || (b.Claim && b.Seen == r.At(r.Newest))
-	return valid && fits && !swaps && keepsTTL && follows
+	keepsLive := b.Live == "" && b.Ended == ""
+	return valid && fits && !swaps && keepsLive && keepsTTL && follows
 }
 
 // routineCall returns the call of routine.lua for a batch, and the permit after it. It returns false if the batch needs append.lua.

@@ -144,10 +144,14 @@ func (s *Service) mendWith(
 	case errHere != nil || errThere != nil:
 		return protocol.Cursor{}
 	case sameUser && (superseded || other.InUse):
-		return s.copyAppended(ctx, from, own, other.Epoch, func(c websocket.Change) (websocket.Applied, error) {
+		apply := func(c websocket.Change) (websocket.Applied, error) {
 			c.Host = host
 			return s.applyAt(ctx, other.route, c)
-		})
+		}
+		for _, id := range here.Live { // after an error, the job becomes live there with its next attempt
+			_, _ = apply(websocket.Change{Session: own.Session, Live: id})
+		}
+		return s.copyAppended(ctx, from, own, other.Epoch, apply)
 	case !superseded:
 		return own.At(own.Newest)
 	}
