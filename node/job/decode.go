@@ -44,6 +44,7 @@ func (d *Draft) Request(rules Rules) (*Request, error) {
 		UserID: f.userID, KeyName: f.key, URL: f.url, PoolID: f.poolID, Method: upper(f.method), Headers: slices.Clone(f.headers),
 		Body: body, WebhookURL: f.webhookURL, ExecuteBefore: f.executeBefore, MaxRetries: int(f.retries.n), TimeoutMS: UnsetTimeout,
 		Cost: f.cost, StreamResponse: f.streamResponse, Priority: f.priority, OrderKey: f.orderKey,
+		Group: f.group, After: f.after,
 	}
 	r.ExecuteAfter, r.DelayMS = f.executeAfter, f.delayMS
 	if f.scope == "shared" {
@@ -98,7 +99,7 @@ func (f *fields) checkRanges() error {
 	if err := CheckOrderKey("order_key", f.orderKey); err != nil {
 		return err
 	}
-	return cmp.Or(f.checkDelay(), f.checkForeign())
+	return cmp.Or(f.checkGroups(), f.checkDelay(), f.checkForeign())
 }
 
 func (f *fields) bodyBytes() ([]byte, error) {

@@ -52,7 +52,7 @@ func (r *Request) Fingerprint() PayloadHash {
 		}
 	}
 	body := r.bodyHash()
-	sum := sha256.Sum256(append(b, body[:]...))
+	sum := sha256.Sum256(append(r.appendGroups(b), body[:]...))
 	return PayloadHash(sum[:16])
 }
 

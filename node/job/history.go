@@ -53,6 +53,9 @@ func (j *Job) mayHaveHistory(s State) bool {
 	return !j.Request.Attached && j.InLedger(s)
 }
 
+// RetainedUntil returns the state of an ended job whose minimum retention lasts at least until a time, in Unix ms.
+func (s State) RetainedUntil(at int64) State { return s.keptUntil(max(s.MinExpiry(), at), s.ExpiresAt) }
+
 func (s State) keptUntil(minimum, until int64) State {
 	s.ExpiresAt = max(minimum, until)
 	s.HistoryFrom = 0

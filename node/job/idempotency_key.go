@@ -76,8 +76,8 @@ func (k Key) Tenant() uint64 {
 // PayloadHash is a hash of a request. See Request.Payload and Request.Fingerprint.
 type PayloadHash [16]byte
 
-// Payload returns the hash of the request's method, URL or pool, headers and body. The order of the headers and the case of their
-// names do not affect it. Every byte of the body does.
+// Payload returns the hash of the request's method, URL or pool, headers, groups and body. The order of the headers and
+// the case of their names do not affect it. Every byte of the body does.
 func (r *Request) Payload() PayloadHash {
 	if r.LostCredentials() {
 		return r.Removed().Payload
@@ -91,7 +91,7 @@ func (r *Request) Payload() PayloadHash {
 		b = appendLengthPrefixed(b, canonical(hd.Name), hd.Value)
 	}
 	h := sha256.New()
-	h.Write(b)
+	h.Write(r.appendGroups(b))
 	h.Write(r.Body)
 	return PayloadHash(h.Sum(buf[:0]))
 }

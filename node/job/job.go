@@ -37,6 +37,8 @@ type Job struct {
 	OrderHeld bool `cbor:"30,keyasint,omitempty"`
 	// OrderSeq sorts the unfinished jobs of an order key. IDs cannot, because they follow each node's clock. It is 0 for other jobs.
 	OrderSeq uint64 `cbor:"16,keyasint,omitempty"`
+	// Awaits describes the group Request.After at the job's acceptance. It is nil for other jobs.
+	Awaits *KnownMembers `cbor:"41,keyasint,omitempty"`
 	// Trace is nil unless the node that accepted the job had tracing on.
 	Trace *TraceContext `cbor:"15,keyasint,omitempty"`
 }

@@ -26,8 +26,8 @@ func (r *Request) Ordered() bool { return r.OrderKey != "" }
 // OrderHash returns the hash of the request's user and order key.
 func (r *Request) OrderHash() OrderHash { return OrderHash(tenant(r.UserID, r.OrderKey)) }
 
-// Parked reports whether the job waits for an earlier job with its order key. A parked job is a delayed job that never becomes due
-// by itself, so it is counted, cancelled, expired and copied like one.
+// Parked reports whether the job waits for an earlier job with its order key, or for a group. A parked job is a
+// delayed job that never becomes due by itself, so it is counted, cancelled, expired and copied like one.
 func (s State) Parked() bool { return s.DueAt == ParkedDueAt }
 
 // NotBefore returns the earliest time at which the job can join its queue, in Unix ms, or 0 if no time holds it back.

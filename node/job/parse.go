@@ -29,6 +29,7 @@ type Draft struct{ fields fields }
 // not a pointer.
 type fields struct {
 	userID, key, url, poolID, method, webhookURL, scope, orderKey string
+	group, after                                                  string
 
 	headers, webhookHeaders []Header
 
@@ -120,13 +121,11 @@ func (f *fields) set(name string, v jsontext.Value) (err error) {
 	if v.Kind() == 'n' {
 		return nil
 	}
+	if field := f.identifierField(name); field != nil {
+		*field, err = identifier(name, v)
+		return err
+	}
 	switch name {
-	case "user_id":
-		f.userID, err = identifier(name, v)
-	case "idempotent_key":
-		f.key, err = identifier(name, v)
-	case "order_key":
-		f.orderKey, err = identifier(name, v)
 	case "url":
 		f.url, err = stringValue(name, v)
 	case "pool_id":
@@ -175,6 +174,23 @@ func (f *fields) set(name string, v jsontext.Value) (err error) {
 		f.addUnknown(name, v)
 	}
 	return err
+}
+
+// identifierField returns the field of a member that may be a string or an integer, or nil for any other.
+func (f *fields) identifierField(name string) *string {
+	switch name {
+	case "user_id":
+		return &f.userID
+	case "idempotent_key":
+		return &f.key
+	case "order_key":
+		return &f.orderKey
+	case "group":
+		return &f.group
+	case "after":
+		return &f.after
+	}
+	return nil
 }
 
 func (f *fields) applyHints(h Hints) (err error) {

@@ -33,6 +33,10 @@ type Request struct {
 	Cost float64 `cbor:"17,keyasint,omitzero"`
 	// OrderKey makes the user's jobs with the same value run one at a time, in the order of acceptance. It may be empty.
 	OrderKey string `cbor:"42,keyasint,omitempty"`
+	// Group names the user's group of which the job is a member. It may be empty.
+	Group string `cbor:"45,keyasint,omitempty"`
+	// After names the user's group whose members must have ended before the job starts. It may be empty.
+	After string `cbor:"46,keyasint,omitempty"`
 	// Route is the name of the route through which the request arrived, or empty. The node adds no headers to such a request.
 	Route string `cbor:"19,keyasint,omitempty"`
 	// Relayed is set if the client of the route waits for the response. The node then retries only what the target has not executed.

@@ -20,7 +20,7 @@ func FieldNames() []string {
 	return []string{
 		"user_id", "idempotent_key", "idempotency_scope", "method", "url", "pool_id", "headers", "body", "body_base64", "webhook_url",
 		"max_retries", "webhook_max_retries", "timeout_ms", "cost", "execute_before", "execute_after", "delay_ms", "stream_response",
-		"priority", "webhook_headers", "order_key",
+		"priority", "webhook_headers", "order_key", "group", "after",
 	}
 }
 
@@ -74,6 +74,10 @@ func intendedField(name string) string {
 		return "idempotent_key"
 	case "partitionkey":
 		return "order_key"
+	case "groupid", "groupname":
+		return "group"
+	case "dependson", "waitfor", "aftergroup":
+		return "after"
 	case "scope":
 		return "idempotency_scope"
 	case "uri", "endpoint", "target", "targeturl", "destination":

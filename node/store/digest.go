@@ -36,6 +36,7 @@ type Digest struct {
 	IsRecord bool   // job.Job.IsRecord
 	Attached bool   // job.Request.Attached
 	Internal bool   // job.Job.InLedger is false, as for the jobs of a batch
+	Redriven bool   // job.State.RedrivenAs is set
 	Cleaned  bool   // CredentialRemover has processed the job
 	Route    uint32 // a hash of job.Request.Route
 }
@@ -49,6 +50,7 @@ type Hints struct {
 	Reason, KeyPrefix    string // prefixes of the failure reason and of the idempotency key
 	Since, Until         int64  // bounds of the time at which the job got its status, in Unix ms; 0 for none
 	OrderKey             string
+	Group                string // that of job.Request.Group or of job.Request.After
 	Receiver             string // the host of the webhook URL
 	Redrivable           bool   // only ended jobs without State.RedrivenAs
 }

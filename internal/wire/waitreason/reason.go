@@ -28,6 +28,7 @@ const (
 	UserTokensPerDay
 	Order
 	DiskSpace
+	Group
 
 	count
 )
@@ -53,6 +54,7 @@ var names = [count]string{
 	UserTokensPerDay: "user_tokens_per_day",
 	Order:            "order",
 	DiskSpace:        "disk_space",
+	Group:            "group",
 }
 
 // String returns the reason's name. It is empty for None, and for a reason that a later release has stored.

@@ -99,7 +99,7 @@ func describeKey(key []byte) (what string, id job.ID) {
 func wellFormed(key []byte) bool {
 	switch key[0] {
 	case kindJob, kindState, kindAttempt, kindWebhook, kindPayload, kindFlushed, kindOffer, kindKept, kindDigest, kindUnsuccessful,
-		kindKeptKey:
+		kindKeptKey, kindOpenFollower:
 		return len(key) == 1+idLen
 	case kindDeadline, kindExpiry:
 		return len(key) == 1+timeLen+idLen
@@ -107,6 +107,8 @@ func wellFormed(key []byte) bool {
 		return len(key) == 1+timeLen+1+idLen
 	case kindUser:
 		return len(key) == 1+userLen+idLen
+	case kindMember, kindFollower:
+		return len(key) == groupKeyLen
 	case kindLedger:
 		return len(key) == 1+orderLen
 	case kindTombstone:

@@ -250,7 +250,7 @@ func (s *Store) deleteOffered(ctx context.Context, peer string, work []store.Han
 		if r.ownsKey {
 			c.remove(appendKey(buf[:0], r.hash))
 		}
-		c.remove(appendUser(buf[:0], j.Request.UserID, id))
+		c.unindexJob(j.Request.UserID, id, groupKeys(j))
 		c.removeDelayHint(id, h.State)
 		c.removeOrdered(j)
 		kinds := []byte{kindJob, kindState}

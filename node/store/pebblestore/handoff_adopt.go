@@ -210,7 +210,7 @@ func (s *Store) adoptOne(c *change, h store.Handed, ownsKey bool) error {
 		c.singleDelete(appendID(buf[:0], kindOffer, id))
 	}
 	err := s.setRecord(c, appendID(buf[:0], kindJob, id), j, 0)
-	c.set(appendUser(buf[:0], j.Request.UserID, id), nil)
+	c.indexJob(j)
 	if !ended {
 		c.set(appendTimed(buf[:0], kindDeadline, j.Deadline, id), nil)
 		c.setOrdered(j)

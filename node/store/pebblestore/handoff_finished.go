@@ -193,7 +193,7 @@ func (s *Store) importJob(c *change, h store.Handed) error {
 		}
 		c.removeOrdered(h.Job)
 	}
-	c.set(appendUser(buf[:0], h.Job.Request.UserID, id), nil)
+	c.indexJob(h.Job)
 	c.replaceDigest(h.Snapshot())
 	if keepsPayload {
 		c.setPayload(id, h.Payload)

@@ -22,6 +22,7 @@ type removal struct {
 	evict        bool
 	keptKey      *store.KeptKey // what remains of an evicted job if it owns its key, or nil
 	userID       string
+	groupKeys    [][]byte
 	moves        int
 	bytes        int // size of the request body
 	hash         job.KeyHash
@@ -166,6 +167,7 @@ func (s *Store) readRequest(get lookup, r *removal) error {
 	}
 	if err == nil {
 		r.userID, r.moves, r.bytes, r.hash = j.Request.UserID, j.Moves, len(j.Request.Body), j.Request.Key().Hash()
+		r.groupKeys = groupKeys(j)
 		_ = get(appendID(nil, kindDigest, r.id), func(value []byte) error { // List skips a digest without a job
 			digest := listing.Digest(value)
 			r.unsuccessful = !digest.Valid() || digest.Unsuccessful()
@@ -191,7 +193,7 @@ func (s *Store) deleteJob(c *change, r *removal) error {
 	var buf [64]byte
 	s.reclaimer.bytes.Add(int64(r.bytes))
 	c.singleDelete(r.key())
-	c.remove(appendUser(buf[:0], r.userID, r.id))
+	c.unindexJob(r.userID, r.id, r.groupKeys)
 	c.remove(appendID(buf[:0], kindJob, r.id))
 	c.remove(appendID(buf[:0], kindState, r.id))
 	c.remove(appendID(buf[:0], kindDigest, r.id))

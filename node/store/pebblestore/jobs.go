@@ -127,11 +127,11 @@ func (s *Store) buildInsert(j *job.Job, entry job.Entry, hash job.KeyHash, at st
 	return c, nil
 }
 
-// setJob adds a job's entry in the index of users to c, and then its record.
+// setJob adds a job's entries in the indexes to c, and then its record.
 func (s *Store) setJob(c *change, j *job.Job, order job.Order) error {
 	var buf [128]byte
 	c.buf.Grow(len(j.Request.Body) + spareBytes)
-	c.set(appendUser(buf[:0], j.Request.UserID, j.ID), nil)
+	c.indexJob(j)
 	return s.setRecord(c, appendID(buf[:0], kindJob, j.ID), j, order)
 }
 

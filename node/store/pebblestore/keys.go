@@ -15,6 +15,9 @@ const (
 	kindDue          byte = 'd' // ms, store.DueKind, id -> tenant queue; the retry schedule
 	kindDelayed      byte = 'e' // ms, id -> nothing; the entry in the retry schedule is a delayed job
 	kindFlushed      byte = 'f' // id -> nothing; the job's ledger entry was flushed
+	kindOpenFollower byte = 'F' // id -> nothing; an unfinished job that runs after a group
+	kindMember       byte = 'G' // group hash, id -> start of the idempotency key's hash, deadline
+	kindFollower     byte = 'H' // the same for a job after the group
 	kindLedger       byte = 'g' // sequence number -> ledger entry
 	kindJob          byte = 'j' // id -> job, as accepted
 	kindKey          byte = 'k' // idempotency key hash -> id, payload hash

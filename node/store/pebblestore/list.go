@@ -76,6 +76,12 @@ func (s *Store) candidatesOf(ctx context.Context, q store.Query) (c candidates, 
 	useDigests := listing.Filters(q) && chans.Poll(s.indexed)
 	prefix := []byte{kindJob}
 	switch {
+	case q.UserID != "" && q.Hints.Group != "":
+		group := job.HashGroup(q.UserID, q.Hints.Group)
+		prefix = groupPrefix(kindMember, group)
+		if c.others, err = s.followersOf(ctx, group); err != nil {
+			return c, err
+		}
 	case q.UserID != "":
 		prefix = appendUser(nil, q.UserID, job.ID{})[:1+userLen]
 	case useDigests:

@@ -33,8 +33,11 @@ func (s *Store) parseOrdered(key, value []byte) (store.OrderEntry, error) {
 	}, nil
 }
 
-// setOrdered adds a job to the index of order keys, if it has one.
+// setOrdered adds an unfinished job to the index of order keys or of followers, if it waits for other jobs.
 func (c *change) setOrdered(j *job.Job) {
+	if j.Request.After != "" {
+		c.set(appendID(nil, kindOpenFollower, j.ID), nil)
+	}
 	if j.Request.Ordered() {
 		var key, value [orderedLen]byte
 		e := store.OrderEntryOf(j)
@@ -44,6 +47,9 @@ func (c *change) setOrdered(j *job.Job) {
 
 // removeOrdered undoes setOrdered.
 func (c *change) removeOrdered(j *job.Job) {
+	if j.Request.After != "" {
+		c.remove(appendID(nil, kindOpenFollower, j.ID))
+	}
 	if j.Request.Ordered() {
 		var key [orderedLen]byte
 		c.remove(appendOrdered(key[:0], store.OrderEntryOf(j)))

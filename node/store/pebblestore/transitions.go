@@ -155,8 +155,8 @@ func (s *Store) Finish(ctx context.Context, f store.Finish) (job.Entry, error) {
 			return nil, err
 		}
 		c.setPairs(f.Pairs)
+		c.removeOrdered(f.Job)
 		if f.Job.Request.Ordered() {
-			c.removeOrdered(f.Job)
 			c.durable = s.wal.syncMode || f.Job.OrderSync
 		}
 		digest, err := s.setFinalState(c, f, lane)

@@ -265,6 +265,9 @@ func (db *database) listCandidates(q store.Query) (c candidates, err error) {
 	}
 	from, args := `states INDEXED BY states_digests WHERE id < ?`, []any{before}
 	switch {
+	case q.UserID != "" && q.Hints.Group != "":
+		group := job.HashGroup(q.UserID, q.Hints.Group)
+		from, args = `grouped CROSS JOIN states USING (id) WHERE id < ? AND group_hash = ?`, append(args, group[:])
 	case q.UserID != "":
 		from, args = `jobs CROSS JOIN states INDEXED BY states_digests USING (id) WHERE id < ? AND user_id = ?`, append(args, q.UserID)
 	case listing.OnlyBacklog(q):

@@ -170,7 +170,9 @@ func (db *database) initialize(ctx context.Context, o Options) error {
 	private.Restrict(vfs.Default, o.Logger, o.Path, wal, strings.TrimSuffix(wal, "-wal")+"-shm")
 	switch found {
 	case contentsCurrent:
-		_, err = db.transact(func() error { return errors.Join(db.addDigestColumn(), db.findKeptKeys()) })
+		_, err = db.transact(func() error {
+			return errors.Join(db.addDigestColumn(), db.findKeptKeys(), db.exec(createGrouped))
+		})
 	case contentsEmpty:
 		_, err = db.transact(db.createSchema)
 	case contentsLegacy:
@@ -190,7 +192,7 @@ func (db *database) createSchema() error {
 	if err != nil {
 		return err
 	}
-	return db.addDigestColumn()
+	return errors.Join(db.addDigestColumn(), db.exec(createGrouped))
 }
 
 // explainOpenError adds the likely cause and a remedy to an error from opening the file.

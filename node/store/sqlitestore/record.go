@@ -163,6 +163,9 @@ func (db *database) create(r *record, ownsKey bool) error {
 	if err := db.indexOrdered(j, !r.State.Phase().Ended()); err != nil {
 		return err
 	}
+	if err := db.indexGroups(j); err != nil {
+		return err
+	}
 	return db.save(r)
 }
 
@@ -213,7 +216,10 @@ func (db *database) setPayload(id job.ID, body []byte) error {
 
 // remove deletes a job. If moves is positive, it leaves a tombstone with that version.
 func (db *database) remove(id job.ID, moves int) error {
-	for _, query := range []string{`DELETE FROM jobs WHERE id = ?`, `DELETE FROM states WHERE id = ?`, `DELETE FROM payloads WHERE id = ?`} {
+	for _, query := range []string{
+		`DELETE FROM jobs WHERE id = ?`, `DELETE FROM states WHERE id = ?`, `DELETE FROM payloads WHERE id = ?`,
+		`DELETE FROM grouped WHERE id = ?`,
+	} {
 		if err := db.change(query, id[:]); err != nil {
 			return err
 		}

@@ -106,5 +106,7 @@ func cancelAll(jobs []Selected, cancel func(job.ID) error) []error {
 }
 
 func (j Selected) parked() bool {
-	return j.Summary.Progress.Phase == progress.Waiting && j.Summary.Progress.WaitReason == waitreason.Order.String()
+	p := &j.Summary.Progress
+	waitsForJobs := p.WaitReason == waitreason.Order.String() || p.WaitReason == waitreason.Group.String()
+	return p.Phase == progress.Waiting && waitsForJobs
 }

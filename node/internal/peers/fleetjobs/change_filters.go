@@ -89,7 +89,7 @@ func checkDelete(params url.Values) error {
 // checkNarrows rejects a filter that has neither all=true nor a parameter that narrows it. more adds to those.
 func checkNarrows(params url.Values, request, effect string, more ...string) error {
 	narrowing := append([]string{
-		"user_id", "target", "response_status", "key_prefix", "since", "until", "order_key", "receiver",
+		"user_id", "target", "response_status", "key_prefix", "since", "until", "order_key", "group", "receiver",
 	}, more...)
 	narrows := func(name string) bool {
 		return params.Has(name) && (name != "receiver" || params.Get(name) != anyReceiver)

@@ -29,7 +29,7 @@ const anyReceiver = "*"
 func FilterParams(more ...string) []string {
 	return append([]string{
 		"user_id", "status", "target", "webhook", "response_status", "reason", "key_prefix", "since", "until",
-		"redrivable", "order_key", "receiver", "scope", "limit", "cursor",
+		"redrivable", "order_key", "group", "receiver", "scope", "limit", "cursor",
 	}, more...)
 }
 
@@ -53,6 +53,7 @@ type conditions struct {
 	reason, keyPrefix    string // prefixes of the failure reason and of the idempotency key
 	since, until         int64  // bounds of the time at which the job got its status, in Unix ms; 0 for none
 	orderKey             string
+	group                string // selects its members and the jobs after it
 	receiver             string // the host of the webhook URL, or anyReceiver
 	redrivable           bool
 }
@@ -101,7 +102,7 @@ func (f Filter) StoreQuery() store.Query {
 	q := f.query
 	q.Hints = store.Hints{
 		MinStatus: f.minStatus, MaxStatus: f.maxStatus, Reason: f.reason, KeyPrefix: f.keyPrefix,
-		Since: f.since, Until: f.until, OrderKey: f.orderKey, Redrivable: f.redrivable,
+		Since: f.since, Until: f.until, OrderKey: f.orderKey, Group: f.group, Redrivable: f.redrivable,
 		Receiver: strings.TrimPrefix(f.receiver, anyReceiver),
 	}
 	return q
@@ -115,6 +116,7 @@ func (f Filter) Matches(s job.Snapshot) bool {
 		strings.HasPrefix(s.State.Reason, f.reason) &&
 		strings.HasPrefix(shownKey(&s.Job.Request), f.keyPrefix) &&
 		(f.orderKey == "" || f.orderKey == s.Job.Request.OrderKey) &&
+		(f.group == "" || f.group == s.Job.Request.Group || f.group == s.Job.Request.After) &&
 		f.matchesReceiver(s.Job) &&
 		changedAt >= f.since && (f.until == 0 || changedAt < f.until) &&
 		(!f.redrivable || f.mayRedrive(s))
@@ -193,7 +195,7 @@ func ParseLimit(params url.Values, fallback int) (int, error) {
 func conditionsOf(params url.Values) (conditions, error) {
 	c := conditions{
 		reason: params.Get("reason"), keyPrefix: params.Get("key_prefix"), orderKey: params.Get("order_key"),
-		receiver: params.Get("receiver"),
+		group: params.Get("group"), receiver: params.Get("receiver"),
 	}
 	var errs [5]error
 	c.minStatus, c.maxStatus, errs[0] = statusRange(params.Get("response_status"))

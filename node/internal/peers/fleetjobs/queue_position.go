@@ -48,6 +48,8 @@ func (s *Service) waitingOf(ctx context.Context, snap job.Snapshot) *waiting {
 	switch {
 	case st.Phase().Ended():
 		return nil
+	case st.Parked() && snap.Job.Request.After != "":
+		return &waiting{For: waitreason.Group.String(), Since: snap.Job.CreatedAt}
 	case st.Parked():
 		return s.orderOf(snap.Job)
 	case st.Delayed():
@@ -104,7 +106,7 @@ func delayOf(snap job.Snapshot) *waiting {
 	return w
 }
 
-// orderOf describes the wait of a parked job.
+// orderOf describes the wait of a job that is parked behind its order key.
 func (s *Service) orderOf(j *job.Job) *waiting {
 	w := &waiting{For: waitreason.Order.String(), Since: j.CreatedAt}
 	if s.cfg.Live == nil {

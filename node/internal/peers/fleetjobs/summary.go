@@ -23,6 +23,8 @@ type Summary struct {
 	ExecuteBefore     int64       `json:"execute_before"` // 0 if unset
 	ExecuteAfter      int64       `json:"execute_after,omitempty"`
 	OrderKey          string      `json:"order_key,omitempty"`
+	Group             string      `json:"group,omitempty"`
+	After             string      `json:"after,omitempty"`
 	MaxRetries        int         `json:"max_retries"`
 	WebhookMaxRetries *int        `json:"webhook_max_retries,omitempty"` // absent: the default
 	TimeoutMS         *int64      `json:"timeout_ms,omitempty"`          // absent: the target's timeout applies
@@ -71,6 +73,7 @@ func (s *Service) summaryOf(snap job.Snapshot) Summary {
 		},
 	}
 	v.IdempotentKey, v.OrderKey, v.ResponseStatus = shownKey(r), r.OrderKey, snap.State.LatestStatus()
+	v.Group, v.After = r.Group, r.After
 	v.Route, v.Model, v.RequestWithheld = r.Route, routing.ModelOf(r.Call), r.Withheld != nil
 	if rules := s.cfg.Delivery.Of(snap.Job); rules.SetsRetries(snap.Job) {
 		v.MaxRetries, v.RetriesFromTarget = rules.MaxRetries, true

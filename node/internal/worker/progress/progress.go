@@ -74,6 +74,8 @@ func Of(s job.Snapshot, live Live, now time.Time) View {
 	switch {
 	case v.Phase != Waiting:
 		reason = longestReason(s, attempts, end)
+	case s.State.Parked() && s.Job.Request.After != "":
+		reason = waitreason.Group
 	case s.State.Parked():
 		reason = waitreason.Order
 	case s.State.DueAt != 0:

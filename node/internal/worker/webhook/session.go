@@ -25,23 +25,10 @@ type Sessions struct {
 	Waits    *SessionWaits
 }
 
-// sessionBody is the payload of a job's event. It has no response headers, because a browser gets it.
-type sessionBody struct {
-	job.Shown
-	IdempotentKey  string     `json:"idempotent_key"`
-	JobID          string     `json:"job_id"`
-	Reason         string     `json:"reason,omitzero"`
-	ResponseStatus int        `json:"response_status,omitzero"`
-	Status         job.Status `json:"status"`
-}
-
 // sessionPayload returns the payload of a job's event, with as much of the response body as fits into maxBytes. whole
 // is like the payload of Body.
 func sessionPayload(s job.Snapshot, whole []byte, maxBytes int) ([]byte, error) {
-	body := sessionBody{
-		IdempotentKey: s.Job.Request.KeyName, JobID: s.Job.ID.String(), Reason: s.State.Reason,
-		ResponseStatus: s.State.ResponseStatus(), Status: s.State.Phase(),
-	}
+	body := s.Report()
 	var result job.Result
 	if s.State.Result != nil {
 		result = *s.State.Result

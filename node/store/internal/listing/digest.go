@@ -140,7 +140,7 @@ func (d Digest) Decode(id job.ID) store.Digest {
 		Tenant: binary.BigEndian.Uint64(d[atTenant:]), Bytes: int64(binary.BigEndian.Uint32(d[atBytes:])),
 		Status: d.status(), Webhook: d.webhook(), Key: binary.BigEndian.Uint64(d[atKey:]), IsRecord: d[atFlags]&flagRecord != 0,
 		Attached: d[atFlags]&flagAttached != 0, Internal: d[atFlags]&flagInternal != 0, Route: binary.BigEndian.Uint32(d[atRoute:]),
-		Cleaned: d[atFlags]&flagCleaned != 0,
+		Cleaned: d[atFlags]&flagCleaned != 0, Redriven: d[atFlags]&flagRedriven != 0,
 	}
 }
 
