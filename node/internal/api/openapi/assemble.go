@@ -34,12 +34,13 @@ func assemble(files fs.FS) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// merge adds the entries of the mapping src to dst, whose key is parent. Files share the mappings paths and components, and the
-// sections of components. Any other repeated key is appended, and the JSON encoder then rejects the duplicate.
+// merge adds the entries of the mapping src to dst, whose key is parent. Files share the mappings paths, webhooks and
+// components, and the sections of components. Any other repeated key is appended, and the JSON encoder then
+// rejects the duplicate.
 func merge(dst, src *yaml.Node, parent string) {
 	for i := 0; i+1 < len(src.Content); i += 2 {
 		key, value := src.Content[i], src.Content[i+1]
-		shared := key.Value == "paths" || key.Value == "components" || parent == "components"
+		shared := key.Value == "paths" || key.Value == "webhooks" || key.Value == "components" || parent == "components"
 		if existing := lookup(dst, key.Value); shared && existing != nil {
 			merge(existing, value, key.Value)
 		} else {

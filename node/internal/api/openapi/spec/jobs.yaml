@@ -43,6 +43,7 @@ paths:
         - {$ref: "#/components/parameters/ReasonFilter"}
         - {$ref: "#/components/parameters/KeyPrefixFilter"}
         - {$ref: "#/components/parameters/OrderKeyFilter"}
+        - {$ref: "#/components/parameters/GroupFilter"}
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
@@ -74,6 +75,7 @@ paths:
         - {$ref: "#/components/parameters/ReasonFilter"}
         - {$ref: "#/components/parameters/KeyPrefixFilter"}
         - {$ref: "#/components/parameters/OrderKeyFilter"}
+        - {$ref: "#/components/parameters/GroupFilter"}
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
@@ -108,6 +110,7 @@ paths:
         - {$ref: "#/components/parameters/ReasonFilter"}
         - {$ref: "#/components/parameters/KeyPrefixFilter"}
         - {$ref: "#/components/parameters/OrderKeyFilter"}
+        - {$ref: "#/components/parameters/GroupFilter"}
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
@@ -337,6 +340,8 @@ components:
         user_id: {type: string}
         idempotent_key: {type: string}
         order_key: {type: string}
+        group: {type: string}
+        after: {type: string, description: The group that the job waits for.}
         url: {type: string, description: "For a pool job empty, or the path and query of a route's call."}
         pool_id: {type: string}
         method: {type: string}
@@ -389,7 +394,7 @@ components:
       properties:
         for:
           type: string
-          description: A coarser form of `progress.wait_reason`, such as `rate`, `concurrency`, `fair_share`, `retry_after`, `backoff`, `delay`, `order`, `not_ready`, `target_down` or `pool_empty`. With `prompt_cache`, a call waits for the backend that has its prompt cached, or for room in a backend's cache.
+          description: A coarser form of `progress.wait_reason`, such as `rate`, `concurrency`, `fair_share`, `retry_after`, `backoff`, `delay`, `order`, `group`, `not_ready`, `target_down` or `pool_empty`. With `prompt_cache`, a call waits for the backend that has its prompt cached, or for room in a backend's cache.
         position: {type: integer, description: "The position in the tenant's queue: 1 is next, and 1000 means 1000 or more."}
         eta_ms: {type: integer, format: int64, description: The estimated time until the job is sent.}
         waits_for: {type: string, description: "With `order`, the ID of the first unfinished job with the same order key."}

@@ -5,7 +5,9 @@ paths:
       operationId: submitBatch
       tags: [jobs]
       summary: Submit up to 1,000 jobs
-      description: The node accepts or rejects each job separately.
+      description: >-
+        The node accepts or rejects each job separately. If it rejects a member of a group, it also rejects the later
+        jobs after that group: with 503 after a 429 or a 5xx, and otherwise with 400.
       parameters:
         - {$ref: "#/components/parameters/Durability"}
       requestBody:
@@ -45,6 +47,7 @@ paths:
         - {$ref: "#/components/parameters/ReasonFilter"}
         - {$ref: "#/components/parameters/KeyPrefixFilter"}
         - {$ref: "#/components/parameters/OrderKeyFilter"}
+        - {$ref: "#/components/parameters/GroupFilter"}
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
@@ -240,6 +243,19 @@ components:
           type: string
           maxLength: 256
           description: One user's jobs with the same order key run one at a time, in the order of acceptance. At most 256 bytes, without control characters. Not available at `/proxy` or with the scope `shared`.
+        group:
+          type: string
+          maxLength: 256
+          description: >-
+            Makes the job a member of its user's group of that name, which has at most 256 bytes.
+            Not available at `/proxy` or with the scope `shared`.
+        after:
+          type: string
+          maxLength: 256
+          description: >-
+            The job waits until no member of this group is unfinished, so submit the members first. A POST without a
+            body gets `GroupResults`. It must differ from `group`, and is not available with `order_key`, at `/proxy`
+            or with the scope `shared`.
         execute_before: {type: integer, format: int64, minimum: 0, description: The node does not send the job after this time.}
         execute_after: {type: integer, format: int64, description: Delays the job until this time. The limit is 30 days.}
         delay_ms: {type: integer, format: int64, description: Delays the job by this duration instead of `execute_after`.}

@@ -65,6 +65,7 @@ paths:
         - {$ref: "#/components/parameters/ReasonFilter"}
         - {$ref: "#/components/parameters/KeyPrefixFilter"}
         - {$ref: "#/components/parameters/OrderKeyFilter"}
+        - {$ref: "#/components/parameters/GroupFilter"}
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
