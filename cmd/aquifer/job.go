@@ -20,6 +20,7 @@ type jobCommand struct {
 	Watch   watchCommand   `cmd:"" help:"Print a job's events until it finishes."`
 	List    listCommand    `cmd:"" help:"List jobs, the newest first."`
 	Cancel  cancelCommand  `cmd:"" help:"Cancel an unfinished job, or all that match a filter."`
+	Group   groupCommand   `cmd:"" help:"Count the members of a group, or cancel it with the jobs after it."`
 	Redrive redriveCommand `cmd:"" help:"Run a finished job again, or all that match a filter."`
 	Delete  deleteCommand  `cmd:"" help:"Delete finished jobs, by id or by filter."`
 }

@@ -67,6 +67,12 @@ func formatJob(j client.Job) string {
 	if j.OrderKey != "" {
 		row("order key", "%s", j.OrderKey)
 	}
+	if j.Group != "" {
+		row("group", "%s", j.Group)
+	}
+	if j.After != "" {
+		row("after", "group %s", j.After)
+	}
 	if j.Priority != "" {
 		row("priority", "%s", j.Priority)
 	}

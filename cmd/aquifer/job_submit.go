@@ -33,7 +33,7 @@ type submitCommand struct {
 type jobFlags struct {
 	URL               nonEmpty       `name:"url" help:"Address to call. Required unless --pool is given." placeholder:"URL"`
 	Pool              nonEmpty       `help:"Pool whose members receive the job, instead of --url." placeholder:"ID"`
-	Method            nonEmpty       `help:"HTTP method (default: POST with a body, else GET)." placeholder:"METHOD"`
+	Method            nonEmpty       `help:"HTTP method (default: POST with a body or --after, else GET)." placeholder:"METHOD"`
 	User              nonEmpty       `help:"Tenant that the job belongs to (default: the user of a user token, else cli)." placeholder:"NAME"`
 	Key               nonEmpty       `help:"Idempotency key: the node accepts one job for each user and key (default: random)." placeholder:"TEXT"`
 	Webhook           nonEmpty       `help:"URL that receives the result. session:NAME names a WebSocket session instead (default: none)." placeholder:"URL"`
@@ -47,6 +47,8 @@ type jobFlags struct {
 	Delay             time.Duration  `help:"Hold the job back for this long, such as 90m; at most 720h." placeholder:"TIME"`
 	Priority          nonEmpty       `help:"Order among the tenant's waiting jobs: high, normal or low (default: normal)." placeholder:"NAME"`
 	OrderKey          nonEmpty       `help:"Run the job only after the user's earlier jobs with this order key have finished." placeholder:"TEXT"`
+	Group             nonEmpty       `help:"Make the job a member of this group of its user." placeholder:"NAME"`
+	After             nonEmpty       `help:"Run the job once this group has no unfinished member. A POST without a body gets their results." placeholder:"GROUP"`
 }
 
 func (c *submitCommand) Run(p *process, node *client.Client) error {
@@ -95,15 +97,26 @@ func (c *submitCommand) Run(p *process, node *client.Client) error {
 }
 
 // submit sends the job. A job from flags without --user belongs to the user cli, unless the token has a user of its own.
-func (c *submitCommand) submit(node *client.Client, s client.Submission) (client.Receipt, error) {
-	if s.UserID == "" && c.From == "" {
-		named := s
-		named.UserID = "cli"
-		if receipt, err := node.Submit(context.Background(), named); !isForbidden(err) {
-			return receipt, err
+func (c *submitCommand) submit(node *client.Client, s client.Submission) (receipt client.Receipt, err error) {
+	if c.From != "" {
+		return node.Submit(context.Background(), s)
+	}
+	err = withDefaultUser(s.UserID, func(user string) (err error) {
+		s.UserID = user
+		receipt, err = node.Submit(context.Background(), s)
+		return err
+	})
+	return receipt, err
+}
+
+// withDefaultUser sends a request for a user. Without one it tries the user cli, and then the user of a user token.
+func withDefaultUser(user string, send func(user string) error) error {
+	if user == "" {
+		if err := send("cli"); !isForbidden(err) {
+			return err
 		}
 	}
-	return node.Submit(context.Background(), s)
+	return send(user)
 }
 
 // printReceipt prints only the job ID on standard output, for scripts, and the explanation on standard error.
@@ -166,13 +179,14 @@ func (f *jobFlags) submission(stdin io.Reader) (client.Submission, error) {
 		UserID: string(f.User), IdempotentKey: string(f.Key), URL: string(f.URL), PoolID: string(f.Pool), Method: string(f.Method),
 		Headers: headers, Body: body, WebhookURL: string(f.Webhook), MaxRetries: f.MaxRetries, WebhookMaxRetries: f.WebhookMaxRetries,
 		DelayMS: f.Delay.Milliseconds(), Priority: string(f.Priority), OrderKey: string(f.OrderKey), WebhookHeaders: webhookHeaders,
+		Group: string(f.Group), After: string(f.After),
 	}
 	if s.IdempotentKey == "" {
 		s.IdempotentKey = rand.Text()
 	}
 	if s.Method == "" {
 		s.Method = "GET"
-		if len(body) > 0 {
+		if len(body) > 0 || s.After != "" {
 			s.Method = "POST"
 		}
 	}
@@ -235,9 +249,9 @@ safe: the node returns the existing job. The exit code is 2 if that job has a di
 request.
 
 --file prints each job's line number and ID, and waits while the node rejects jobs for now. It can be
-run again after an interruption: jobs that the node still has are not submitted twice. --user and
---order-key apply to the jobs without their own, and --header to all. --wait prints the jobs as they
-finish.
+run again after an interruption: jobs that the node still has are not submitted twice. --user,
+--order-key, --group and --after apply to the jobs without their own, and --header to all. A job after
+a group is not submitted if an earlier member was rejected. --wait prints the jobs as they finish.
 
 Try next: aquifer job watch ID, aquifer job get ID
 `

@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -149,8 +148,7 @@ func (f *fileSubmitter) appendJob(batch []fileJob, line int, text []byte) []file
 		return batch
 	}
 	s := submissionOf(r)
-	s.OrderKey = cmp.Or(s.OrderKey, f.overrides.orderKey)
-	s.Headers = f.overrides.withHeaders(s.Headers)
+	f.overrides.apply(&s)
 	s.StreamResponse = s.StreamResponse || f.Wait // see bodyReader
 	if f.Sync {
 		s.WithDurability = "sync"
@@ -222,7 +220,7 @@ func (f *fileSubmitter) explainBacklog(j fileJob, rejection *fault.Error) {
 }
 
 // submitHalves submits a batch that exceeds the node's body limit. The second half waits for the retries of the first, so that no job
-// overtakes another with its order key.
+// overtakes one that it must wait for.
 func (f *fileSubmitter) submitHalves(batch []fileJob) error {
 	if err := f.submitAll(batch[:len(batch)/2]); err != nil {
 		return err
@@ -254,15 +252,15 @@ func (f *fileSubmitter) send(batch []fileJob) ([]client.BatchResult, error) {
 func (f *fileSubmitter) record(j fileJob, r client.BatchResult) error {
 	line := j.line
 	switch {
-	case j.OrderKey != "" && fault.Is(r.Err, fault.Internal):
+	case (j.OrderKey != "" || j.Group != "") && fault.Is(r.Err, fault.Internal):
 		return f.explain(r.Err) // the job is valid, so the later ones must not overtake it
 	case r.Err != nil:
 		f.reject(line, r.Err)
-		f.gaps.add(line, j.UserID, j.OrderKey)
+		f.gaps.add(line, j.Submission)
 		return nil //nolint:nilerr // a rejected job does not stop the other jobs
 	case r.Receipt.PayloadMismatch:
 		f.reject(line, fmt.Errorf("the key belongs to job %s, which has a different request", r.Receipt.JobID))
-		f.gaps.add(line, j.UserID, j.OrderKey)
+		f.gaps.add(line, j.Submission)
 		return nil
 	case r.Receipt.Duplicate:
 		f.duplicates++

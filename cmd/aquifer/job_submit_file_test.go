@@ -142,8 +142,16 @@ func (n *flakyNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestFileSubmissionKeepsTheOrderOfAKey(t *testing.T) {
-	const file = `{"user_id":"u","idempotent_key":"a","order_key":"k","method":"GET","url":"http://target.test/"}
-{"user_id":"u","idempotent_key":"b","order_key":"k","method":"GET","url":"http://target.test/"}`
+	testSecondLineWaitsForTheFirst(t, `"order_key":"k"`, `"order_key":"k"`)
+}
+
+func TestFileSubmissionSendsAMemberBeforeTheJobAfterItsGroup(t *testing.T) {
+	testSecondLineWaitsForTheFirst(t, `"group":"g"`, `"after":"g"`)
+}
+
+func testSecondLineWaitsForTheFirst(t *testing.T, first, second string) {
+	const common = `"user_id":"u","method":"GET",`
+	file := jobLine("a", common+first) + jobLine("b", common+second)
 	for status, want := range map[int][]string{429: {"a", "b"}, 504: {"a", "b"}, 400: {}, 500: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			node := &flakyNode{status: status}
@@ -234,5 +242,27 @@ func TestNoLineOvertakesAnInvalidOneWithItsOrderKey(t *testing.T) {
 		if !strings.Contains(reported, want) {
 			t.Errorf("%q lacks %q", reported, want)
 		}
+	}
+}
+
+func TestNoStageIsSubmittedWithoutAnInvalidMember(t *testing.T) {
+	const ada, bob = `"user_id":"ada","method":"PUT",`, `"user_id":"bob","method":"PUT",`
+	file := jobLine("invalid", `"user_id":"ada","group":"q1","order_key":"k"`) +
+		jobLine("sibling", ada+`"group":"q1"`) +
+		jobLine("summary", ada+`"after":"q1","group":"q2"`) +
+		jobLine("report", ada+`"after":"q2"`) +
+		jobLine("other user", bob+`"after":"q1"`) +
+		jobLine("next in order", ada+`"order_key":"k","group":"q3"`) +
+		jobLine("after that", ada+`"after":"q3"`) +
+		jobLine("no JSON", `oops,`+ada+`"group": "q4"`) +
+		jobLine("after it", ada+`"after":"q4"`) +
+		jobLine("other group", ada+`"after":"k"`)
+	node := &busyNode{start: time.Now(), known: map[string]bool{}, failAt: -1}
+	reported := submitTo(t, node, strings.NewReader(file))
+	if got := slices.Sorted(maps.Keys(node.known)); !slices.Equal(got, []string{"other group", "other user", "sibling"}) {
+		t.Errorf("the node got %q", got)
+	}
+	if want := `line 4: not submitted, because line 3 is in the group "q2"`; !strings.Contains(reported, want) {
+		t.Errorf("%q lacks %q", reported, want)
 	}
 }

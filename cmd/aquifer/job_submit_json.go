@@ -71,6 +71,7 @@ func submissionOf(r *job.Request) client.Submission {
 		UserID: r.UserID, IdempotentKey: r.KeyName, URL: r.URL, PoolID: r.PoolID, Method: r.Method, Body: r.Body,
 		WebhookURL: r.WebhookURL, WebhookMaxRetries: r.WebhookMaxRetries, ExecuteBefore: r.ExecuteBefore, Cost: r.Cost,
 		ExecuteAfter: r.ExecuteAfter, DelayMS: r.DelayMS, StreamResponse: r.StreamResponse, OrderKey: r.OrderKey,
+		Group: r.Group, After: r.After,
 	}
 	if r.ToSession() {
 		s.WebhookURL = r.ShownWebhookURL() // a node rejects the stored form
