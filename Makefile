@@ -37,7 +37,7 @@ PATIENCE  := 45m
 CORES     := $(shell getconf _NPROCESSORS_ONLN)
 PACKAGES  ?= $(shell echo $$(($(CORES) + 2)))
 
-.PHONY: help build generate docs dist image image-files deps tools compile compile-windows quick test test-subject test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-fanout bench-overload bench-sites bench-fleets bench-backlog bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-frameworks e2e-answers e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
+.PHONY: help build generate docs dist image image-files deps tools compile compile-windows quick test test-subject test-all test-root test-others race lint lint-go lint-others compat release-check release-correctness release-measurement fuzz bench bench-fanout bench-group bench-overload bench-sites bench-fleets bench-backlog bench-models bench-dynamo bench-vllm e2e e2e-sdk e2e-tools e2e-realtime e2e-frameworks e2e-answers e2e-inference e2e-batch e2e-batch-faults e2e-batch-speed e2e-backends e2e-services e2e-servers e2e-clone-storm e2e-interop e2e-kill e2e-chaos e2e-sick-node e2e-cluster e2e-usage e2e-replication e2e-regions e2e-region-loss e2e-compose e2e-k8s e2e-deploy e2e-install
 
 help: ## List the targets.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "%-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -257,6 +257,11 @@ bench-fanout: build ## Time Python's map and gather beside arq, and the memory o
 	.ci/haproxy
 	.ci/venv .tools/fanout-venv e2e/fanout/requirements.txt
 	PATH="$$PATH:/usr/sbin" PYTHONPATH=$(CURDIR)/e2e/rig:$(CURDIR)/clients/python/src .tools/fanout-venv/bin/python e2e/fanout/fanout.py bin/aquifer
+
+bench-group: build ## Time a group of 1,000 jobs and the job after it, beside a flow of BullMQ.
+	.ci/valkey
+	.ci/node-modules e2e
+	node e2e/fanout/group.ts bin/aquifer
 
 bench-overload: build ## Overload a simulated service directly, behind HAProxy and behind a node, and draw the manual's chart into ./bin.
 	.ci/haproxy
