@@ -33,9 +33,8 @@ func (g *orderGaps) add(line int, s client.Submission) {
 // addText is add for the text of an invalid line.
 func (g *orderGaps) addText(line int, text []byte, o fileOverrides) {
 	if draft, err := job.Parse(o.withUser(text), job.Hints{}); err == nil {
-		s := client.Submission{
-			UserID: draft.UserID(), OrderKey: draft.OrderKey(), Group: draft.Group(), After: draft.After(),
-		}
+		_, group, after := job.GroupsOf(text)
+		s := client.Submission{UserID: draft.UserID(), OrderKey: draft.OrderKey(), Group: group, After: after}
 		o.apply(&s)
 		g.add(line, s)
 		return
