@@ -139,7 +139,7 @@ export class Client {
   }
 
   /** Counts the members of a user's group. It gives status 503 while a node that may have members is absent. */
-  async group(name: string, options: GroupOptions = {}): Promise<GroupCounts> {
+  async group(name: string | number, options: GroupOptions = {}): Promise<GroupCounts> {
     return (await this.#send("GET", groupPath(name, "", options), options)).json();
   }
 
@@ -147,7 +147,7 @@ export class Client {
    * Cancels the jobs after a user's group, through all later stages, and then its members.
    * For an hour, each new job that names the group is cancelled too.
    */
-  async cancelGroup(name: string, options: GroupOptions = {}): Promise<GroupCancellation> {
+  async cancelGroup(name: string | number, options: GroupOptions = {}): Promise<GroupCancellation> {
     return (await this.#send("POST", groupPath(name, "/cancel", options), options)).json();
   }
 
@@ -375,9 +375,9 @@ function jobPath(id: string): string {
   return `/jobs/${segment(id, "id must be a job ID")}`;
 }
 
-function groupPath(name: string, action: string, { user_id }: GroupOptions): string {
+function groupPath(name: string | number, action: string, { user_id }: GroupOptions): string {
   const query = user_id === undefined ? "" : `?${new URLSearchParams({ user_id: String(user_id) })}`;
-  return `/groups/${segment(name, 'name must not be empty, "." or ".."')}${action}${query}`;
+  return `/groups/${segment(String(name ?? ""), 'name must not be empty, "." or ".."')}${action}${query}`;
 }
 
 /** Escapes a name for a path. A URL parser resolves dot segments, even escaped ones, so those break the rule. */

@@ -33,9 +33,9 @@ export interface Submission {
   /** The user's jobs with the same order key run one at a time, in order. Await each submission, or use one batch. */
   order_key?: string | number;
   /** Makes the job a member of the user's group of that name. */
-  group?: string;
+  group?: string | number;
   /** The job waits for that group's members, so submit those first. A POST without a body gets `GroupResults`. */
-  after?: string;
+  after?: string | number;
   execute_before?: number;
   execute_after?: number;
   delay_ms?: number;
@@ -57,7 +57,7 @@ export interface JobFilter {
   key_prefix?: string;
   order_key?: string | number;
   /** Selects a group's members and the jobs after it. It needs `user_id` or a user token. */
-  group?: string;
+  group?: string | number;
   /** With "pending", a cancellation drops webhooks instead. */
   webhook?: WebhookStatus["state"];
   /** `host` or `host:port`, as in the webhook URL. */

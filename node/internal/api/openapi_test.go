@@ -83,6 +83,7 @@ func TestOpenAPIDescribesEveryField(t *testing.T) {
 		"Receipt": {fleetjobs.Receipt{}}, "BatchResult": {batchResult{}}, "RedrivePage": {redrivePage{}}, "Redelivery": {webhookChange{}},
 		"RedeliveryPage": {redeliveryPage{}}, "DeletedJob": {deletedJob{}}, "UserDeletion": {client.UserDeletion{}},
 		"GroupCounts": {client.GroupCounts{}}, "GroupCancellation": {client.GroupCancellation{}},
+		"MemberResult":  {job.Report{}},
 		"OperationPage": {operationPage{}}, "Withdrawal": {client.Withdrawal{}},
 		"Job": {fleetjobs.Detail{}}, "JobPage": {fleetjobs.Page{}}, "CancelPage": {cancelPage{}}, "TargetList": {targetList{}, targetReport{}}, "Limits": {limits{}},
 		"PoolList": {apiwire.PoolList{}}, "Registration": {apiwire.Registration{}}, "MembershipChange": {membershipChange{}},

@@ -96,8 +96,8 @@ class API:
         params = {**where, "all": "true"} if every_job else where
         return Pages(self._filtered("DELETE", "/jobs", params), "deleted", self.patience)
 
-    def group(self, method: str, name: str, user_id: str | int | None, suffix: str = "") -> httpx2.Request:
-        url = f"{self._base}/groups/{_segment('name', name)}{suffix}"
+    def group(self, method: str, name: str | int, user_id: str | int | None, suffix: str = "") -> httpx2.Request:
+        url = f"{self._base}/groups/{_segment('name', str(name))}{suffix}"
         params = {} if user_id is None else {"user_id": user_id}
         return self._http.build_request(method, url, params=params, headers=self._headers)
 

@@ -101,11 +101,11 @@ class Client:
         """End an unfinished job and return it. A job that has finished in another way gives status 409."""
         return decode_job(self._sender.send(self._api.job("POST", job_id, "/cancel")))
 
-    def group(self, name: str, *, user_id: str | int | None = None) -> GroupCounts:
+    def group(self, name: str | int, *, user_id: str | int | None = None) -> GroupCounts:
         """Count the members of a user's group. It gives status 503 while a node that may have members is absent."""
         return decode_group(self._sender.send(self._api.group("GET", name, user_id)))
 
-    def cancel_group(self, name: str, *, user_id: str | int | None = None) -> GroupCancellation:
+    def cancel_group(self, name: str | int, *, user_id: str | int | None = None) -> GroupCancellation:
         """Cancel the jobs after a user's group, through all later stages, and then its members.
 
         For an hour, each new job that names the group is cancelled too. It is safe to repeat.
@@ -278,11 +278,11 @@ class AsyncClient:
         """See Client.cancel."""
         return decode_job(await self._sender.send(self._api.job("POST", job_id, "/cancel")))
 
-    async def group(self, name: str, *, user_id: str | int | None = None) -> GroupCounts:
+    async def group(self, name: str | int, *, user_id: str | int | None = None) -> GroupCounts:
         """See Client.group."""
         return decode_group(await self._sender.send(self._api.group("GET", name, user_id)))
 
-    async def cancel_group(self, name: str, *, user_id: str | int | None = None) -> GroupCancellation:
+    async def cancel_group(self, name: str | int, *, user_id: str | int | None = None) -> GroupCancellation:
         """See Client.cancel_group."""
         return decode_group_cancellation(await self._sender.send(self._api.group("POST", name, user_id, "/cancel")))
 

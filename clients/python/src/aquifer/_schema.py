@@ -25,8 +25,8 @@ class Submission(TypedDict, total=False):
     cost: float
     priority: Literal["high", "normal", "low"]
     order_key: str | int  # the user's jobs with the same order key run one at a time, in order
-    group: str  # makes the job a member of the user's group of that name
-    after: str  # the job waits for that group's members; a POST without a body gets their results
+    group: str | int  # makes the job a member of the user's group of that name
+    after: str | int  # the job waits for that group's members; a POST without a body gets their results
     execute_before: int
     execute_after: int
     delay_ms: int
@@ -44,7 +44,7 @@ class JobFilter(TypedDict, total=False):
     reason: str  # a prefix
     key_prefix: str
     order_key: str | int
-    group: str  # its members and the jobs after it; needs user_id or a user token
+    group: str | int  # its members and the jobs after it; needs user_id or a user token
     webhook: str  # with "pending", a cancellation drops webhooks instead
     receiver: str  # the host of the webhook URL
     since: int

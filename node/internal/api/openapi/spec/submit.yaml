@@ -244,13 +244,13 @@ components:
           maxLength: 256
           description: One user's jobs with the same order key run one at a time, in the order of acceptance. At most 256 bytes, without control characters. Not available at `/proxy` or with the scope `shared`.
         group:
-          type: string
+          type: [string, integer]
           maxLength: 256
           description: >-
             Makes the job a member of its user's group of that name, which has at most 256 bytes.
             Not available at `/proxy` or with the scope `shared`.
         after:
-          type: string
+          type: [string, integer]
           maxLength: 256
           description: >-
             The job waits until no member of this group is unfinished, so submit the members first. A POST without a

@@ -8,12 +8,12 @@ import { count, plural } from "../format.js";
 
 const path = (group) => `groups/${encodeURIComponent(group)}`;
 
-/** A browser resolves a dot segment, even an escaped one, so it cannot address a group of that name. */
-const isAddressable = (group) => Boolean(group) && group !== "." && group !== "..";
+/** No group is named like a dot segment, which a browser would resolve to another path. */
+const isName = (group) => Boolean(group) && group !== "." && group !== "..";
 
 /** Returns the group's counts, or the error that the node has responded with. Without a group it returns nothing. */
 export async function loadGroup({ group, user_id }) {
-  if (!isAddressable(group)) return undefined;
+  if (!isName(group)) return undefined;
   return get(path(group), { user_id }).catch((error) => ({ error }));
 }
 
