@@ -50,9 +50,9 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Handler processes one message: an ack, an event, a loss marker, a command_recorded, a status or an error. Acks, events
-// and markers arrive once each, in the order of the transcript. If the handler returns an error, Run returns it and the
-// cursor stays before the message.
+// Handler processes one message: an ack, an event, a loss marker, a command_recorded, a status, an error or
+// news of a live job. Acks, events and markers arrive once each, in the order of the transcript. If the handler returns
+// an error, Run returns it and the cursor stays before the message.
 //
 // The client does not read or answer pings while the handler runs, so a handler that blocks for long loses the connection.
 type Handler func(protocol.Envelope) error
@@ -153,6 +153,17 @@ func (c *Client) Send(ctx context.Context, cmd Command) (id string, err error) {
 		return "", err
 	}
 	return cmd.ID, nil
+}
+
+// Cancel cancels a live job and the groups that it waits for. It does not block, and works with or without a
+// connection: the request is sent on each one that shows the job. The job's final event confirms it. If the handler
+// gets [protocol.ReasonCancelFailed] instead, call it again.
+func (c *Client) Cancel(jobID string) error {
+	if !c.cfg.Live {
+		return errors.New("a cancellation requires Config.Live")
+	}
+	c.outbox.cancel(jobID)
+	return nil
 }
 
 // Pending returns the IDs of the commands that the node has not confirmed, oldest first. Some may be recorded all the same.

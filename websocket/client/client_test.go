@@ -263,3 +263,26 @@ func TestNewRejectsBadConfig(t *testing.T) {
 		}
 	}
 }
+
+func TestCancellationIsSentOnEachConnectionThatShowsTheJob(t *testing.T) {
+	const shown = `{"type":"job","job_id":"j","idempotent_key":"answer"}`
+	bubble(t, client.Config{Live: true}, func(t *testing.T, f *fixture) {
+		f.Cancel("j")
+		f.start()
+		for range 2 {
+			h := f.next("0-0")
+			if h.URL.Query().Get("live") != "true" {
+				t.Errorf("the handshake is %s", h.URL)
+			}
+			p := h.accept()
+			p.wantCommands()
+			p.send(shown, `{"type":"job","job_id":"j","attempt":1,"response_status":200,"offset":0,"text":"a"}`)
+			p.wantCommands("j")
+			p.CloseNow()
+		}
+		p := f.next("0-0").accept()
+		p.send(event("job:j", "7-1"), shown)
+		p.wantCommands()
+		f.wantHandled("job", "job", "job", "job", "event job:j", "job")
+	})
+}

@@ -40,6 +40,8 @@ type Config struct {
 	Last int
 	// Inbox means that the session has no backend. It only receives what servers and jobs append.
 	Inbox bool
+	// Live asks for the messages of [protocol.TypeJob], which show the session's live jobs, and allows [Client.Cancel].
+	Live bool
 	// AllowUnrecorded keeps the session working while the node's store is unavailable, if the node allows that too. The handler
 	// then gets the status unrecorded, and maybe_executed for each unconfirmed command that is not safe to resend.
 	AllowUnrecorded bool

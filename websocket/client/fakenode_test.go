@@ -185,7 +185,7 @@ func (h *handshake) reject(status int, retryAfter, body string) {
 type peer struct {
 	*websocket.Conn
 	t        *testing.T
-	commands chan string // message IDs; closed when the connection ends
+	commands chan string // message IDs, and the job IDs of cancellations; closed when the connection ends
 	err      error       // why it ended
 }
 
@@ -206,7 +206,7 @@ func (h *handshake) accept() *peer {
 				return
 			}
 			e, _ := protocol.Parse(data)
-			p.commands <- e.MessageID
+			p.commands <- e.MessageID + e.JobID
 		}
 	}()
 	return p

@@ -30,6 +30,9 @@ func (s *socket) dial(ctx context.Context) (*websocket.Conn, error) {
 	if cfg.Inbox {
 		query.Set(protocol.ParamBackend, protocol.BackendNone)
 	}
+	if cfg.Live {
+		query.Set(protocol.ParamLive, "true")
+	}
 	query.Set(protocol.ParamHeartbeat, "true")
 	if cfg.AllowUnrecorded {
 		query.Set(protocol.ParamOnStoreFailure, protocol.OnStoreFailureRelay)

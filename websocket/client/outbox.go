@@ -22,6 +22,7 @@ type outbox struct {
 	// The highest numbers that were sent: on this connection, on any, and on any that was unrecorded.
 	sent, everSent, relayed uint64
 	unrecorded, held        bool // the state of this connection
+	cancellations
 }
 
 type queued struct {
@@ -31,7 +32,10 @@ type queued struct {
 }
 
 func newOutbox(size int) *outbox {
-	return &outbox{slots: make(chan struct{}, size), added: make(chan struct{}, 1)}
+	return &outbox{
+		slots: make(chan struct{}, size), added: make(chan struct{}, 1),
+		cancellations: cancellations{shown: map[string]bool{}, unsent: map[string]bool{}},
+	}
 }
 
 // add waits for room and appends a command. It ignores an ID that is already queued, as the node would.
@@ -117,6 +121,9 @@ func (o *outbox) index(id string) int {
 func (o *outbox) next() ([]byte, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if message, found := o.nextCancellation(); found {
+		return message, true
+	}
 	i, _ := slices.BinarySearchFunc(o.commands, o.sent+1, func(q queued, n uint64) int { return cmp.Compare(q.number, n) })
 	if o.held || i == len(o.commands) {
 		return nil, false

@@ -36,6 +36,7 @@ type socket struct {
 func (s *socket) run(ctx context.Context) error {
 	var relayed uint64
 	s.sentBefore, relayed = s.client.outbox.rewind(false)
+	s.client.outbox.forgetShown()
 	if err := s.abandon(relayed); err != nil {
 		return err
 	}
@@ -97,6 +98,7 @@ func (s *socket) receive(data []byte) error {
 	}
 	s.trackWaitingRoom(e)
 	c := s.client
+	c.outbox.trackJobs(&e)
 	switch e.Type {
 	case protocol.TypeHeartbeat:
 		s.watchdog.onHeartbeat()

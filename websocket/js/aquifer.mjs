@@ -38,6 +38,8 @@ const REFUSAL_MS = { login: 0, withoutNode: 10_000, withNode: 30_000 };
 // How long a new socket waits for a closed one that has not reached the node, and then for its close to reach the backend.
 const SUCCESSOR_MS = { limit: 3000, forwarding: 250 };
 const PROBE_TIMEOUT_MS = 5000;
+const CANCEL_RETRY_MS = 1000;
+const JOB_PREFIX = "job:";
 const SCRIPT_PATH = "/.aquifer/replay.js";
 // A script of the type module is no currentScript.
 const SCRIPT_TAG = Object(globalThis.document?.currentScript ?? globalThis.document?.querySelector?.(`script[src*="${SCRIPT_PATH}"]`));
@@ -56,6 +58,8 @@ const AT_SITE = Symbol("at a site");
 const HAS_FALLBACK = Symbol("has a fallback");
 // The private option with an array that holds what the page has sent since the last connection ended.
 const UNSENT = Symbol("unsent");
+// The private method with which a ResumingWebSocket passes a message to a LiveJob.
+const UPDATE = Symbol("update");
 const SITE_OPTIONS = { maxBackoffMs: 4000, maxPending: Number.MAX_SAFE_INTEGER, maxMessageBytes: 64 << 20 };
 // A page may replace the global class with ResumingWebSocket.
 const NativeWebSocket = globalThis.WebSocket;
@@ -215,6 +219,7 @@ export function rawMessage(payload) {
  * @property {number} [last] Replays only this many of the newest messages.
  * @property {string} [from] Like after, but if the transcript no longer has that cursor, it replays what it holds.
  * @property {boolean} [inbox] The session has no backend. It only receives what servers and jobs append.
+ * @property {boolean} [live] Also gets the messages of the type "job", which show the session's live jobs.
  * @property {string} [token] Authenticates the client to the node. In Node.js, the default is the variable AQUIFER_TOKEN.
  * @property {boolean} [allowUnrecorded] Continues without recording while the node's store is unavailable, if the node allows it.
  * @property {string[]} [subprotocols] Offered to a raw backend. The status connected names its choice.
@@ -234,7 +239,7 @@ export function rawMessage(payload) {
  * A message from the node. Its type determines which fields it has.
  *
  * @typedef {object} Message
- * @property {"ack" | "event" | "loss" | "command" | "command_recorded" | "command_relayed" | "status" | "error"} type
+ * @property {"ack" | "event" | "loss" | "command" | "command_recorded" | "command_relayed" | "status" | "error" | "job"} type
  * @property {string} [message_id]
  * @property {string} [stream_id] The position in the transcript.
  * @property {unknown} [payload]
@@ -251,7 +256,17 @@ export function rawMessage(payload) {
  * @property {string} [newest]
  * @property {number} [code] The backend's HTTP status in backend_refused, and its close code in a loss marker.
  * @property {string} [subprotocol]
+ * @property {string} [job_id]
+ * @property {string} [idempotent_key] In a connection's first message about a job.
+ * @property {JobProgress} [progress]
+ * @property {number} [attempt]
+ * @property {number} [response_status]
+ * @property {string} [text] A part of a job's response.
+ * @property {number} [offset] The position of text in bytes. At 0, it replaces all earlier text.
+ * @property {boolean} [gone] The job has ended without a final event.
  */
+
+/** @typedef {{ total: number, finished: number, failed: number }} JobProgress finished includes failed. */
 
 /**
  * The part of a WebSocket that a session uses. The standard class and that of the `ws` package both fit.
@@ -281,6 +296,7 @@ export function rawMessage(payload) {
  * @property {number} wokeAt The time of the last wake event.
  * @property {boolean} [heartbeats] One has arrived. It is false while only a front door's messages have.
  * @property {string} parts The start of a long message.
+ * @property {Set<string>} [jobs] The live jobs that it has shown.
  */
 
 /** @typedef {{ message: string, firstSentOn?: Connection, relayed?: boolean }} Command */
@@ -307,6 +323,8 @@ export class Session {
   #pending = new Map(); // unrecorded commands by ID, oldest first
   /** @type {Set<string | undefined>} */
   #reported = new Set(); // stream IDs already reported as maybe_executed, oldest first
+  /** @type {Set<string>} */
+  #cancelled = new Set(); // the jobs to cancel, until they end
   /** @type {Run | null} */
   #run = null; // the current call of run
   /** @type {Connection | null} */
@@ -339,6 +357,7 @@ export class Session {
     this.#url.searchParams.set("heartbeat", "true"); // nor see pings
     this.#url.searchParams.set("parts", "true"); // nor see the progress of a long message
     if (options.inbox) this.#url.searchParams.set("backend", "none");
+    if (options.live) this.#url.searchParams.set("live", "true");
     if (options.allowUnrecorded) this.#url.searchParams.set("on_store_failure", "relay");
     const { process } = /** @type {{ process?: { env?: Record<string, string | undefined> } }} */ (globalThis);
     const token = options.token ?? process?.env?.AQUIFER_TOKEN?.trim();
@@ -401,6 +420,19 @@ export class Session {
       if (this.#pending.size === 1) this.#watchSilence(this.#connection);
     }
     return id;
+  }
+
+  /**
+   * Cancels a live job and the groups that it waits for, with or without a connection. The request is sent on each
+   * connection that shows the job. After the error cancel_failed, call it again.
+   *
+   * @param {string} jobId
+   */
+  cancel(jobId) {
+    checkId("jobId", jobId);
+    if (!this.#options.live) throw new TypeError("cancel needs the option live");
+    this.#cancelled.add(jobId);
+    if (this.#connection?.jobs?.has(jobId)) this.#connection.socket?.send(JSON.stringify({ type: "cancel", job_id: jobId }));
   }
 
   /** Accepts a replay gap: the next run replays what the transcript still holds, within last or from. Call it between runs. */
@@ -564,6 +596,7 @@ export class Session {
    */
   #receive(connection, message) {
     const { run } = connection;
+    if (this.#options.live) this.#trackJobs(connection, message);
     if (["ack", "event", "loss", "command"].includes(message.type)) {
       const cursor = /** @type {string} */ (message.stream_id); // the handler may change the message
       if (isAfter(cursor, this.#cursor)) {
@@ -585,6 +618,23 @@ export class Session {
       });
     } else if (this.#apply(connection, message)) {
       this.#deliver(run, message);
+    }
+  }
+
+  /**
+   * @param {Connection} connection
+   * @param {Message} message
+   */
+  #trackJobs(connection, message) {
+    const { type, job_id: id = "" } = message;
+    const ended = endedJob(message);
+    connection.jobs ??= new Set();
+    if (ended) {
+      connection.jobs.delete(ended);
+      this.#cancelled.delete(ended);
+    } else if (type === "job" && !connection.jobs.has(id)) {
+      connection.jobs.add(id);
+      if (this.#cancelled.has(id)) this.cancel(id);
     }
   }
 
@@ -785,6 +835,7 @@ export class Session {
  * @property {boolean} [sent] Also dispatches what the user has sent through other sockets of the session, as events of type "sent".
  * @property {number} [last] Opens with only this many of the history's newest messages. The method earlier gets more.
  * @property {string} [from] Opens with only what follows this cursor of an event, or with all if that cursor is gone.
+ * @property {boolean} [live] Dispatches an event of type "job" for each job that is live in the session.
  * @property {boolean} [reconnect] Stays open when the backend connection ends, and continues on a new one.
  * @property {string} [token] Authenticates the client to the node.
  * @property {string | Iterable<string>} [protocols] Replaces the second argument, as with the standard class in Node.js.
@@ -802,7 +853,7 @@ export class Session {
 /**
  * @typedef {{
  *   open: Event, message: SessionEvent, sent: SessionEvent, error: Event, close: Event & Closure,
- *   reconnect: Event, history: Event,
+ *   reconnect: Event, history: Event, job: Event & { readonly job: LiveJob },
  * }} SocketEvents
  */
 
@@ -882,6 +933,130 @@ function callEventHandler(/** @type {Event} */ event) {
 }
 
 /**
+ * A job that is live in a session. It dispatches the events "progress", "response" and "end".
+ */
+export class LiveJob extends /** @type {typeof EventTarget} */ (SocketEventTarget) {
+  #id;
+  #key;
+  #cancel;
+  /** @type {JobProgress | null} */
+  #progress = null;
+  /** @type {Response | null} */
+  #response = null;
+  /** @type {ReadableStreamDefaultController<Uint8Array> | undefined} */
+  #body; // of that response, while it is open
+  #text = ""; // of that response
+  #interrupted = false; // a connection has ended since it began
+  #ended = false;
+
+  /**
+   * A ResumingWebSocket creates its jobs.
+   *
+   * @param {Message} first
+   * @param {() => void} cancel
+   */
+  constructor({ job_id = "", idempotent_key = "" }, cancel) {
+    super();
+    this.#id = job_id;
+    this.#key = idempotent_key;
+    this.#cancel = cancel;
+  }
+
+  get id() { return this.#id; }
+  get idempotentKey() { return this.#key; }
+  /** The progress of the group that the job waits for, if it has one. */
+  get progress() { return this.#progress; }
+  /** The target's response from its latest start. A new start replaces it, and its body then fails with an AbortError. */
+  get response() { return this.#response; }
+  get ended() { return this.#ended; }
+
+  /** @type {((event: Event) => unknown) | null} */
+  get onprogress() { return eventHandler(this, "progress"); }
+  set onprogress(handler) { setEventHandler(this, "progress", handler); }
+  /** @type {((event: Event) => unknown) | null} */
+  get onresponse() { return eventHandler(this, "response"); }
+  set onresponse(handler) { setEventHandler(this, "response", handler); }
+  /** @type {((event: Event) => unknown) | null} */
+  get onend() { return eventHandler(this, "end"); }
+  set onend(handler) { setEventHandler(this, "end", handler); }
+
+  /** Cancels the job and the groups that it waits for. That also works during a reconnect. */
+  cancel() {
+    if (!this.#ended) this.#cancel();
+  }
+
+  /**
+   * @param {Message} message A message about the job, a new connection's status, or the final event with the payload as JSON text.
+   */
+  [UPDATE](message) {
+    const { type, progress, text, offset, response_status: status = 0 } = message;
+    if (type === "event") {
+      this.#end(JSON.parse(/** @type {string} */ (message.payload)));
+    } else if (message.gone) {
+      this.#end({});
+    } else if (progress) {
+      this.#progress = progress;
+      this.dispatchEvent(new Event("progress"));
+    } else if (text !== undefined) {
+      if (!offset) this.#start(status);
+      this.#write(text);
+    } else {
+      this.#interrupted = true;
+    }
+  }
+
+  /** @param {number} status */
+  #start(status) {
+    this.#abort("the response has started anew");
+    this.#text = "";
+    this.#interrupted = false;
+    /** @type {ReadableStreamDefaultController<Uint8Array> | undefined} */
+    let opened;
+    const body = new ReadableStream({
+      start: (controller) => {
+        this.#body = opened = controller;
+      },
+      cancel: () => {
+        if (this.#body === opened) this.#body = undefined;
+      },
+    });
+    // The constructor rejects other statuses, and a body for these three.
+    const init = { status: status >= 200 && status <= 599 ? status : 502 };
+    this.#response = new Response([204, 205, 304].includes(status) ? null : body, init);
+    this.dispatchEvent(new Event("response"));
+  }
+
+  /** @param {string} text */
+  #write(text) {
+    this.#text += text;
+    if (text) this.#body?.enqueue(new TextEncoder().encode(text));
+  }
+
+  /** @param {string} reason */
+  #abort(reason) {
+    this.#body?.error(new DOMException(reason, "AbortError"));
+    this.#body = undefined;
+  }
+
+  /**
+   * Takes from the final event what the page has missed of the response.
+   *
+   * @param {{ status?: string, response_status?: number, body?: string, body_truncated?: boolean, body_encoding?: string }} outcome
+   */
+  #end({ status, response_status: code, body = "", body_truncated, body_encoding }) {
+    const whole = code && !body_truncated && !body_encoding;
+    if (whole) {
+      if (this.#response?.status !== code || !body.startsWith(this.#text)) this.#start(code);
+      this.#write(body.slice(this.#text.length));
+    }
+    if (whole || (status === "completed" && !this.#interrupted)) this.#body?.close();
+    else this.#abort("the job has ended without the rest of its response");
+    this.#ended = true;
+    this.dispatchEvent(new Event("end"));
+  }
+}
+
+/**
  * A WebSocket that survives a lost network. It stands for one connection to the site's backend, and closes like a
  * standard socket when that connection or a message is lost.
  */
@@ -911,6 +1086,9 @@ export class ResumingWebSocket extends SocketBase {
   /** @type {Message[] | null} */
   #backlog = []; // waits for a backend connection's first status connected, and is null after it
   #history;
+  /** @type {Map<string, LiveJob>} */
+  #jobs = new Map(); // those that have not ended, by ID
+  #live; // the option live
   #reconnects; // the option reconnect
   #connectedAt = 0; // when the current backend connection began; 0 before the first
   #shortConnections = 0; // in a row
@@ -950,6 +1128,7 @@ export class ResumingWebSocket extends SocketBase {
     this.#named = session !== undefined;
     checkNamedOptions(all);
     this.#reconnects = all.reconnect === true;
+    this.#live = all.live === true;
     this.#hasFallback = this.#site.expendable = HAS_FALLBACK in all;
     this.#unsent = /** @type {{ [UNSENT]?: unknown[] }} */ (all)[UNSENT];
     this.#probe = all.createSocket ? null : new RefusalProbe(this.#url); // it would lack the caller's headers
@@ -968,12 +1147,13 @@ export class ResumingWebSocket extends SocketBase {
     const createSocket = (_, protocol) => {
       const start = startParameter(this.#session.cursor, this.#history.start);
       const live = [...parameters, "on_loss=close", "on_store_failure=relay", ...(start ? [start] : [])];
+      if (this.#live) live.push("live=true");
       this.#socket = create(withParameters(this.#url, live), protocol);
       return this.#socket;
     };
     const onRetry = (/** @type {Error} */ cause) => this.#disconnected(cause);
     const atSite = { [AT_SITE]: this.#site };
-    this.#session = new Session({ ...shared, ...atSite, createSocket, onRetry });
+    this.#session = new Session({ ...shared, ...atSite, createSocket, onRetry, live: this.#live });
     if (!session) for (const type of UNLOAD_EVENTS) globalThis.addEventListener?.(type, this.#onUnload);
     this.#startAfterPredecessor();
   }
@@ -1021,6 +1201,14 @@ export class ResumingWebSocket extends SocketBase {
    */
   get onreconnect() { return eventHandler(this, "reconnect"); }
   set onreconnect(handler) { setEventHandler(this, "reconnect", handler); }
+
+  /**
+   * With the option live, a job has become live in the session. It fires once for each job, also across reconnects.
+   *
+   * @type {Listener<"job"> | null}
+   */
+  get onjob() { return eventHandler(this, "job"); }
+  set onjob(handler) { setEventHandler(this, "job", handler); }
 
   /**
    * Returns the messages before those that the page has, oldest first, without dispatching them. It returns fewer than
@@ -1120,6 +1308,9 @@ export class ResumingWebSocket extends SocketBase {
       this.#bufferedAmount -= this.#unconfirmed.get(id) ?? 0;
       this.#unconfirmed.delete(id);
       this.#continueClosing();
+    } else if (type === "error" && message.job_id) {
+      const job = this.#jobs.get(message.job_id);
+      if (message.reason === "cancel_failed") setTimeout(() => job?.cancel(), CANCEL_RETRY_MS);
     } else if (type === "error") {
       this.#receiveError(message);
     } else if (message.state === "connected") {
@@ -1179,9 +1370,11 @@ export class ResumingWebSocket extends SocketBase {
     for (const message of backlog) this.#queueMessage(message);
   }
 
-  /** @param {Message} message A status or an entry, with its payload as JSON text. */
+  /** @param {Message} message A status, a message about a job, or an entry with its payload as JSON text. */
   #queueMessage(message) {
-    if (!this.#history.advance(message)) return;
+    const concernsJobs = message.type === "job" || message.state === "replaying" || endedJob(message);
+    if (this.#live && concernsJobs) queueTask(() => this.#updateJobs(message));
+    if (message.type === "job" || !this.#history.advance(message)) return;
     if (message.type === "command" && message.message_id?.startsWith(this.#idPrefix)) return;
     const content = contentOf(message);
     const delivered = { ...message, stream_id: this.#history.cursor };
@@ -1189,6 +1382,23 @@ export class ResumingWebSocket extends SocketBase {
     queueTask(() => {
       if (!(fromBackend && this.#standIn?.absorbsReceived(content))) this.#dispatchMessage(content, delivered);
     });
+  }
+
+  /** @param {Message} message */
+  #updateJobs(message) {
+    const ended = endedJob(message);
+    const id = ended ?? message.job_id;
+    const job = this.#jobs.get(id ?? "");
+    if (ended) this.#jobs.delete(ended);
+    if (id === undefined) {
+      for (const each of this.#jobs.values()) each[UPDATE](message);
+    } else if (job) {
+      job[UPDATE](message);
+    } else if (!ended && this.#readyState === this.OPEN) {
+      const added = new LiveJob(message, () => this.#session.cancel(id));
+      this.#jobs.set(id, added);
+      this.dispatchEvent(Object.assign(new Event("job"), { job: added }));
+    }
   }
 
   /**
@@ -1345,6 +1555,11 @@ export class ResumingWebSocket extends SocketBase {
   #queueClose(outcome) {
     if (this.#closeQueued) return;
     this.#closeQueued = true;
+    if (this.#live) {
+      queueTask(() => {
+        for (const id of this.#jobs.keys()) this.#updateJobs({ type: "job", job_id: id, gone: true });
+      });
+    }
     const closure = "wasClean" in outcome ? outcome : ABNORMAL_CLOSURE;
     if (!("wasClean" in outcome)) {
       queueTask(() => {
@@ -1800,6 +2015,17 @@ function isAppended({ type, generation }) {
   return type === "event" && generation === undefined;
 }
 
+/**
+ * Returns the ID of the job that a message ends, if any.
+ *
+ * @param {Message} message
+ */
+function endedJob(message) {
+  if (message.gone) return message.job_id;
+  const { message_id: id = "" } = message;
+  return isAppended(message) && id.startsWith(JOB_PREFIX) ? id.slice(JOB_PREFIX.length) : undefined;
+}
+
 /** @param {Message} message An event or a command, with its payload as JSON text. */
 function contentOf({ payload }) {
   const text = /** @type {string} */ (payload);
@@ -1968,7 +2194,7 @@ function checkStart({ after, from, last }) {
 /** @param {ResumingOptions} options */
 function checkNamedOptions(options) {
   checkStart(options);
-  for (const name of /** @type {const} */ (["last", "from", "reconnect"])) {
+  for (const name of /** @type {const} */ (["last", "from", "reconnect", "live"])) {
     if (options[name] && !options.session) throw new TypeError(`${name} needs the option session`);
   }
 }

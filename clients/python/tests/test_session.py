@@ -237,6 +237,29 @@ def test_a_silent_connection_is_replaced(monkeypatch: pytest.MonkeyPatch, waitin
             assert take(session, 2) == [{"n": 1}, {"n": 2}]
 
 
+def test_a_live_job_is_cancelled_on_each_connection_that_shows_it() -> None:
+    received: list[object] = []
+
+    def node_with_job(socket: ServerConnection) -> None:
+        assert socket.request and "live=true" in socket.request.path
+        socket.send('{"type":"heartbeat"}')
+        socket.send('{"type":"job","job_id":"j","idempotent_key":"answer"}')
+        received.append(json.loads(socket.recv()))
+        if len(received) == 1:
+            return socket.close(1012)
+        socket.send('{"type":"error","reason":"not_live","job_id":"j"}')
+        socket.send('{"type":"event","message_id":"job:j","stream_id":"7-1","payload":"end"}')
+        return None
+
+    with serve_sockets(node_with_job, "127.0.0.1", 0, subprotocols=[Subprotocol("aqueduct.v1")]) as node:
+        threading.Thread(target=node.serve_forever, daemon=True).start()
+        with aquifer.Session(f"ws://127.0.0.1:{node.socket.getsockname()[1]}", session_id="s", live=True) as session:
+            session.cancel("j")
+            shown = {"type": "job", "job_id": "j", "idempotent_key": "answer"}
+            assert take(session, 3) == [shown, shown, "end"]
+    assert received == [{"type": "cancel", "job_id": "j"}] * 2
+
+
 def test_bad_options_are_named() -> None:
     with pytest.raises(ValueError, match="session_id must be"):
         aquifer.Session("ws://127.0.0.1")

@@ -1,5 +1,7 @@
 // A node also serves the WebSocket and replay clients to web pages, so their source is plain JavaScript outside this folder.
 export type {
+  JobProgress as LiveProgress,
+  LiveJob,
   Message,
   Options as SessionOptions,
   ResumingOptions as ResumingWebSocketOptions,

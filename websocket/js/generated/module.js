@@ -19,6 +19,8 @@ var PATIENCE_MS = { rejections: 3e4, failures: 6e5 };
 var REFUSAL_MS = { login: 0, withoutNode: 1e4, withNode: 3e4 };
 var SUCCESSOR_MS = { limit: 3e3, forwarding: 250 };
 var PROBE_TIMEOUT_MS = 5e3;
+var CANCEL_RETRY_MS = 1e3;
+var JOB_PREFIX = "job:";
 var SCRIPT_PATH = "/.aquifer/replay.js";
 var SCRIPT_TAG = Object(globalThis.document?.currentScript ?? globalThis.document?.querySelector?.(`script[src*="${SCRIPT_PATH}"]`));
 var SITE_FOLDER = siteFolder();
@@ -31,6 +33,7 @@ var NEEDS_REPLAY = "its route needs replay: true, or aquifer proxy --replay";
 var AT_SITE = /* @__PURE__ */ Symbol("at a site");
 var HAS_FALLBACK = /* @__PURE__ */ Symbol("has a fallback");
 var UNSENT = /* @__PURE__ */ Symbol("unsent");
+var UPDATE = /* @__PURE__ */ Symbol("update");
 var SITE_OPTIONS = { maxBackoffMs: 4e3, maxPending: Number.MAX_SAFE_INTEGER, maxMessageBytes: 64 << 20 };
 var NativeWebSocket = globalThis.WebSocket;
 var REACT_NATIVE = globalThis.navigator?.product === "ReactNative";
@@ -172,6 +175,9 @@ var Session = class {
   /** @type {Set<string | undefined>} */
   #reported = /* @__PURE__ */ new Set();
   // stream IDs already reported as maybe_executed, oldest first
+  /** @type {Set<string>} */
+  #cancelled = /* @__PURE__ */ new Set();
+  // the jobs to cancel, until they end
   /** @type {Run | null} */
   #run = null;
   // the current call of run
@@ -214,6 +220,7 @@ var Session = class {
     this.#url.searchParams.set("heartbeat", "true");
     this.#url.searchParams.set("parts", "true");
     if (options.inbox) this.#url.searchParams.set("backend", "none");
+    if (options.live) this.#url.searchParams.set("live", "true");
     if (options.allowUnrecorded) this.#url.searchParams.set("on_store_failure", "relay");
     const { process } = (
       /** @type {{ process?: { env?: Record<string, string | undefined> } }} */
@@ -275,6 +282,18 @@ var Session = class {
       if (this.#pending.size === 1) this.#watchSilence(this.#connection);
     }
     return id;
+  }
+  /**
+   * Cancels a live job and the groups that it waits for, with or without a connection. The request is sent on each
+   * connection that shows the job. After the error cancel_failed, call it again.
+   *
+   * @param {string} jobId
+   */
+  cancel(jobId) {
+    checkId("jobId", jobId);
+    if (!this.#options.live) throw new TypeError("cancel needs the option live");
+    this.#cancelled.add(jobId);
+    if (this.#connection?.jobs?.has(jobId)) this.#connection.socket?.send(JSON.stringify({ type: "cancel", job_id: jobId }));
   }
   /** Accepts a replay gap: the next run replays what the transcript still holds, within last or from. Call it between runs. */
   rewind() {
@@ -420,6 +439,7 @@ var Session = class {
    */
   #receive(connection, message) {
     const { run } = connection;
+    if (this.#options.live) this.#trackJobs(connection, message);
     if (["ack", "event", "loss", "command"].includes(message.type)) {
       const cursor = (
         /** @type {string} */
@@ -444,6 +464,22 @@ var Session = class {
       });
     } else if (this.#apply(connection, message)) {
       this.#deliver(run, message);
+    }
+  }
+  /**
+   * @param {Connection} connection
+   * @param {Message} message
+   */
+  #trackJobs(connection, message) {
+    const { type, job_id: id = "" } = message;
+    const ended = endedJob(message);
+    connection.jobs ??= /* @__PURE__ */ new Set();
+    if (ended) {
+      connection.jobs.delete(ended);
+      this.#cancelled.delete(ended);
+    } else if (type === "job" && !connection.jobs.has(id)) {
+      connection.jobs.add(id);
+      if (this.#cancelled.has(id)) this.cancel(id);
     }
   }
   /**
@@ -712,6 +748,144 @@ function setEventHandler(target, type, value) {
 function callEventHandler(event) {
   eventHandler(this, event.type)?.call(this, event);
 }
+var LiveJob = class extends /** @type {typeof EventTarget} */
+SocketEventTarget {
+  #id;
+  #key;
+  #cancel;
+  /** @type {JobProgress | null} */
+  #progress = null;
+  /** @type {Response | null} */
+  #response = null;
+  /** @type {ReadableStreamDefaultController<Uint8Array> | undefined} */
+  #body;
+  // of that response, while it is open
+  #text = "";
+  // of that response
+  #interrupted = false;
+  // a connection has ended since it began
+  #ended = false;
+  /**
+   * A ResumingWebSocket creates its jobs.
+   *
+   * @param {Message} first
+   * @param {() => void} cancel
+   */
+  constructor({ job_id = "", idempotent_key = "" }, cancel) {
+    super();
+    this.#id = job_id;
+    this.#key = idempotent_key;
+    this.#cancel = cancel;
+  }
+  get id() {
+    return this.#id;
+  }
+  get idempotentKey() {
+    return this.#key;
+  }
+  /** The progress of the group that the job waits for, if it has one. */
+  get progress() {
+    return this.#progress;
+  }
+  /** The target's response from its latest start. A new start replaces it, and its body then fails with an AbortError. */
+  get response() {
+    return this.#response;
+  }
+  get ended() {
+    return this.#ended;
+  }
+  /** @type {((event: Event) => unknown) | null} */
+  get onprogress() {
+    return eventHandler(this, "progress");
+  }
+  set onprogress(handler) {
+    setEventHandler(this, "progress", handler);
+  }
+  /** @type {((event: Event) => unknown) | null} */
+  get onresponse() {
+    return eventHandler(this, "response");
+  }
+  set onresponse(handler) {
+    setEventHandler(this, "response", handler);
+  }
+  /** @type {((event: Event) => unknown) | null} */
+  get onend() {
+    return eventHandler(this, "end");
+  }
+  set onend(handler) {
+    setEventHandler(this, "end", handler);
+  }
+  /** Cancels the job and the groups that it waits for. That also works during a reconnect. */
+  cancel() {
+    if (!this.#ended) this.#cancel();
+  }
+  /**
+   * @param {Message} message A message about the job, a new connection's status, or the final event with the payload as JSON text.
+   */
+  [UPDATE](message) {
+    const { type, progress, text, offset, response_status: status = 0 } = message;
+    if (type === "event") {
+      this.#end(JSON.parse(
+        /** @type {string} */
+        message.payload
+      ));
+    } else if (message.gone) {
+      this.#end({});
+    } else if (progress) {
+      this.#progress = progress;
+      this.dispatchEvent(new Event("progress"));
+    } else if (text !== void 0) {
+      if (!offset) this.#start(status);
+      this.#write(text);
+    } else {
+      this.#interrupted = true;
+    }
+  }
+  /** @param {number} status */
+  #start(status) {
+    this.#abort("the response has started anew");
+    this.#text = "";
+    this.#interrupted = false;
+    let opened;
+    const body = new ReadableStream({
+      start: (controller) => {
+        this.#body = opened = controller;
+      },
+      cancel: () => {
+        if (this.#body === opened) this.#body = void 0;
+      }
+    });
+    const init = { status: status >= 200 && status <= 599 ? status : 502 };
+    this.#response = new Response([204, 205, 304].includes(status) ? null : body, init);
+    this.dispatchEvent(new Event("response"));
+  }
+  /** @param {string} text */
+  #write(text) {
+    this.#text += text;
+    if (text) this.#body?.enqueue(new TextEncoder().encode(text));
+  }
+  /** @param {string} reason */
+  #abort(reason) {
+    this.#body?.error(new DOMException(reason, "AbortError"));
+    this.#body = void 0;
+  }
+  /**
+   * Takes from the final event what the page has missed of the response.
+   *
+   * @param {{ status?: string, response_status?: number, body?: string, body_truncated?: boolean, body_encoding?: string }} outcome
+   */
+  #end({ status, response_status: code, body = "", body_truncated, body_encoding }) {
+    const whole = code && !body_truncated && !body_encoding;
+    if (whole) {
+      if (this.#response?.status !== code || !body.startsWith(this.#text)) this.#start(code);
+      this.#write(body.slice(this.#text.length));
+    }
+    if (whole || status === "completed" && !this.#interrupted) this.#body?.close();
+    else this.#abort("the job has ended without the rest of its response");
+    this.#ended = true;
+    this.dispatchEvent(new Event("end"));
+  }
+};
 var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
   /** @type {Set<ResumingWebSocket>} */
   static #closedOffline = /* @__PURE__ */ new Set();
@@ -744,6 +918,11 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
   #backlog = [];
   // waits for a backend connection's first status connected, and is null after it
   #history;
+  /** @type {Map<string, LiveJob>} */
+  #jobs = /* @__PURE__ */ new Map();
+  // those that have not ended, by ID
+  #live;
+  // the option live
   #reconnects;
   // the option reconnect
   #connectedAt = 0;
@@ -796,6 +975,7 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
     this.#named = session !== void 0;
     checkNamedOptions(all);
     this.#reconnects = all.reconnect === true;
+    this.#live = all.live === true;
     this.#hasFallback = this.#site.expendable = HAS_FALLBACK in all;
     this.#unsent = /** @type {{ [UNSENT]?: unknown[] }} */
     all[UNSENT];
@@ -814,12 +994,13 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
     const createSocket = (_, protocol) => {
       const start = startParameter(this.#session.cursor, this.#history.start);
       const live = [...parameters, "on_loss=close", "on_store_failure=relay", ...start ? [start] : []];
+      if (this.#live) live.push("live=true");
       this.#socket = create(withParameters(this.#url, live), protocol);
       return this.#socket;
     };
     const onRetry = (cause) => this.#disconnected(cause);
     const atSite = { [AT_SITE]: this.#site };
-    this.#session = new Session({ ...shared, ...atSite, createSocket, onRetry });
+    this.#session = new Session({ ...shared, ...atSite, createSocket, onRetry, live: this.#live });
     if (!session) for (const type of UNLOAD_EVENTS) globalThis.addEventListener?.(type, this.#onUnload);
     this.#startAfterPredecessor();
   }
@@ -885,6 +1066,17 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
   }
   set onreconnect(handler) {
     setEventHandler(this, "reconnect", handler);
+  }
+  /**
+   * With the option live, a job has become live in the session. It fires once for each job, also across reconnects.
+   *
+   * @type {Listener<"job"> | null}
+   */
+  get onjob() {
+    return eventHandler(this, "job");
+  }
+  set onjob(handler) {
+    setEventHandler(this, "job", handler);
   }
   /**
    * Returns the messages before those that the page has, oldest first, without dispatching them. It returns fewer than
@@ -982,6 +1174,9 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
       this.#bufferedAmount -= this.#unconfirmed.get(id) ?? 0;
       this.#unconfirmed.delete(id);
       this.#continueClosing();
+    } else if (type === "error" && message.job_id) {
+      const job = this.#jobs.get(message.job_id);
+      if (message.reason === "cancel_failed") setTimeout(() => job?.cancel(), CANCEL_RETRY_MS);
     } else if (type === "error") {
       this.#receiveError(message);
     } else if (message.state === "connected") {
@@ -1036,9 +1231,11 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
     this.#history.begin(backlog.find(({ state }) => state === "replaying"));
     for (const message of backlog) this.#queueMessage(message);
   }
-  /** @param {Message} message A status or an entry, with its payload as JSON text. */
+  /** @param {Message} message A status, a message about a job, or an entry with its payload as JSON text. */
   #queueMessage(message) {
-    if (!this.#history.advance(message)) return;
+    const concernsJobs = message.type === "job" || message.state === "replaying" || endedJob(message);
+    if (this.#live && concernsJobs) queueTask(() => this.#updateJobs(message));
+    if (message.type === "job" || !this.#history.advance(message)) return;
     if (message.type === "command" && message.message_id?.startsWith(this.#idPrefix)) return;
     const content = contentOf(message);
     const delivered = { ...message, stream_id: this.#history.cursor };
@@ -1046,6 +1243,22 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
     queueTask(() => {
       if (!(fromBackend && this.#standIn?.absorbsReceived(content))) this.#dispatchMessage(content, delivered);
     });
+  }
+  /** @param {Message} message */
+  #updateJobs(message) {
+    const ended = endedJob(message);
+    const id = ended ?? message.job_id;
+    const job = this.#jobs.get(id ?? "");
+    if (ended) this.#jobs.delete(ended);
+    if (id === void 0) {
+      for (const each of this.#jobs.values()) each[UPDATE](message);
+    } else if (job) {
+      job[UPDATE](message);
+    } else if (!ended && this.#readyState === this.OPEN) {
+      const added = new LiveJob(message, () => this.#session.cancel(id));
+      this.#jobs.set(id, added);
+      this.dispatchEvent(Object.assign(new Event("job"), { job: added }));
+    }
   }
   /**
    * @param {string | Uint8Array} content
@@ -1194,6 +1407,11 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
   #queueClose(outcome) {
     if (this.#closeQueued) return;
     this.#closeQueued = true;
+    if (this.#live) {
+      queueTask(() => {
+        for (const id of this.#jobs.keys()) this.#updateJobs({ type: "job", job_id: id, gone: true });
+      });
+    }
     const closure = "wasClean" in outcome ? outcome : ABNORMAL_CLOSURE;
     if (!("wasClean" in outcome)) {
       queueTask(() => {
@@ -1564,6 +1782,11 @@ function hasContent({ type }) {
 function isAppended({ type, generation }) {
   return type === "event" && generation === void 0;
 }
+function endedJob(message) {
+  if (message.gone) return message.job_id;
+  const { message_id: id = "" } = message;
+  return isAppended(message) && id.startsWith(JOB_PREFIX) ? id.slice(JOB_PREFIX.length) : void 0;
+}
 function contentOf({ payload }) {
   const text = (
     /** @type {string} */
@@ -1680,7 +1903,7 @@ function checkNamedOptions(options) {
   for (
     const name of
     /** @type {const} */
-    ["last", "from", "reconnect"]
+    ["last", "from", "reconnect", "live"]
   ) {
     if (options[name] && !options.session) throw new TypeError(`${name} needs the option session`);
   }
@@ -2806,6 +3029,7 @@ export {
   HAS_FALLBACK,
   HEARTBEATS,
   HandshakeError,
+  LiveJob,
   MIN_ATTEMPTS,
   NativeWebSocket,
   NoSessionError,

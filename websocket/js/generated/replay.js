@@ -4,90 +4,94 @@
 var SUBPROTOCOL="aqueduct.v1";var TOKEN_PREFIX="aqueduct.token.";var START="0-0";var MAX_ID_BYTES=256;var MAX_REPORTS=1e4;var MAX_RELAYED=1e4;var HEALTHY_AFTER_MS=1e4;
 var HIDDEN_RETRY_AFTER_MS=1e3;var MAX_UNAVAILABLE_DOUBLINGS=4;var SILENCE_MS={listening:2e4,unconfirmed:1e4,afterWake:7e3,afterUpgrade:3e3,away:6e3};var UPLOAD_BYTES_PER_SECOND=8<<
 10;var CATCH_UP_MS=1e3;var LATE_TIMER_MS=100;var WAKE_EVENTS=["online","visibilitychange"];var PATIENCE_MS={rejections:3e4,failures:6e5};var REFUSAL_MS={login:0,
-withoutNode:1e4,withNode:3e4};var SUCCESSOR_MS={limit:3e3,forwarding:250};var PROBE_TIMEOUT_MS=5e3;var SCRIPT_PATH="/.aquifer/replay.js";var SCRIPT_TAG=Object(globalThis.
-document?.currentScript??globalThis.document?.querySelector?.(`script[src*="${SCRIPT_PATH}"]`));var SITE_FOLDER=siteFolder();var UNLOAD_EVENTS=["beforeunload","\
-pagehide"];var SLEEP_MS=45e3;var MIN_ATTEMPTS=5;var ABNORMAL_CLOSURE={code:1006,reason:"",wasClean:false};var CONNECTION_LOST=4502;var NEEDS_REPLAY="its route n\
-eeds replay: true, or aquifer proxy --replay";var AT_SITE=Symbol("at a site");var HAS_FALLBACK=Symbol("has a fallback");var UNSENT=Symbol("unsent");var SITE_OPTIONS={
-maxBackoffMs:4e3,maxPending:Number.MAX_SAFE_INTEGER,maxMessageBytes:64<<20};var NativeWebSocket=globalThis.WebSocket;var REACT_NATIVE=globalThis.navigator?.product===
-"ReactNative";var NEEDS_CRYPTO="Aquifer needs crypto.getRandomValues. In React Native, set it to the function of expo-crypto, or install and import react-native\
--get-random-values";var HEARTBEATS=[{"name":"Engine.IO","opening":"^\\S*[?&]EIO=4\\b","pingPattern":"^2$","ping":"2","pong":"3","periodic":true},{"name":"Action\
-Cable","opening":"^\\S* actioncable-v1-(ext-)?json","pingPattern":'^\\{"type": ?"ping"',"ping":'{"type":"ping"}',"periodic":true},{"name":"tRPC","opening":'\\n>P\
-ING\\n<PONG$|\\n<PING\\n>PONG$|\\n>\\[?\\{("id":\\d+,)?"method":"(query|mutation|subscription|connectionParams)"',"pingPattern":"^PING$","ping":"PING","pong":"P\
-ONG"},{"name":"SignalR","opening":'\\n>\\{"protocol":"json",.*\\x1e\\n<|\\n<\\{\\}\\x1e\\n>\\{"protocol":"json",',"pingPattern":'^\\{"type":6\\}\\x1e$',"ping":'\
-{"type":6}',"periodic":true,"mutual":true},{"name":"SignalR with MessagePack, and Blazor","opening":'\\n>\\{"protocol":"(messagepack|blazorpack)",.*\\x1e\\n<',
-"pingPattern":"^ApEG$","ping":"ApEG","periodic":true,"mutual":true,"binary":true}];var OPENING={messages:2,characters:100};var STAND_IN_MS={firstInterval:4400,jitter:250,
-ping:1e3,pong:700};var DEFAULTS={minBackoffMs:250,maxBackoffMs:3e4,handshakeTimeoutMs:15e3,confirmTimeoutMs:6e4,maxPending:1024,maxMessageBytes:1<<20};var GapError=class extends Error{name="\
-GapError";constructor(after,{oldest=START,newest=START}){super(`replay gap: cannot resume after ${after}, the transcript ${newest===START?"is empty":`holds ${oldest}\
- to ${newest}`}`);this.after=after;this.oldest=oldest;this.newest=newest}};var CloseError=class extends Error{name="CloseError";constructor(code,reason){super(`\
-closed with code ${code}${reason?`: ${reason}`:""}`);this.code=code;this.reason=reason}};var NoSessionError=class extends Error{};var NoNodeError=class extends NoSessionError{constructor(evidence){
-super(`${evidence}: ${NEEDS_REPLAY}`)}};var LossError=class extends Error{};var HandshakeError=class extends Error{name="HandshakeError";constructor(status){super(
-`handshake rejected with status ${status}`);this.status=status}};var RefusedError=class extends Error{name="RefusedError";constructor(status){super(`the backend\
- refused the connection with status ${status}`);this.status=status}};function rawPayload(message){if(typeof message==="string")return{$text:message};return{$binary:toBase64(
-message)}}function rawMessage(payload){const{$text,$binary}=payload??{};const wrapped=Object.keys(payload??{}).length===1;if(wrapped&&typeof $binary==="string")
-return fromBase64($binary);return wrapped&&typeof $text==="string"?$text:JSON.stringify(payload)}var Session=class{#options;#hasConfirmTimeout;#atSite;#url;#protocol;#createSocket;#cursor;#pending=new Map;#reported=new Set;#run=null;#connection=null;#timer;#tasks=[];#busy=false;#handling=null;constructor(options){
+withoutNode:1e4,withNode:3e4};var SUCCESSOR_MS={limit:3e3,forwarding:250};var PROBE_TIMEOUT_MS=5e3;var CANCEL_RETRY_MS=1e3;var JOB_PREFIX="job:";var SCRIPT_PATH="\
+/.aquifer/replay.js";var SCRIPT_TAG=Object(globalThis.document?.currentScript??globalThis.document?.querySelector?.(`script[src*="${SCRIPT_PATH}"]`));var SITE_FOLDER=siteFolder();
+var UNLOAD_EVENTS=["beforeunload","pagehide"];var SLEEP_MS=45e3;var MIN_ATTEMPTS=5;var ABNORMAL_CLOSURE={code:1006,reason:"",wasClean:false};var CONNECTION_LOST=4502;
+var NEEDS_REPLAY="its route needs replay: true, or aquifer proxy --replay";var AT_SITE=Symbol("at a site");var HAS_FALLBACK=Symbol("has a fallback");var UNSENT=Symbol(
+"unsent");var UPDATE=Symbol("update");var SITE_OPTIONS={maxBackoffMs:4e3,maxPending:Number.MAX_SAFE_INTEGER,maxMessageBytes:64<<20};var NativeWebSocket=globalThis.
+WebSocket;var REACT_NATIVE=globalThis.navigator?.product==="ReactNative";var NEEDS_CRYPTO="Aquifer needs crypto.getRandomValues. In React Native, set it to the \
+function of expo-crypto, or install and import react-native-get-random-values";var HEARTBEATS=[{"name":"Engine.IO","opening":"^\\S*[?&]EIO=4\\b","pingPattern":"\
+^2$","ping":"2","pong":"3","periodic":true},{"name":"ActionCable","opening":"^\\S* actioncable-v1-(ext-)?json","pingPattern":'^\\{"type": ?"ping"',"ping":'{"typ\
+e":"ping"}',"periodic":true},{"name":"tRPC","opening":'\\n>PING\\n<PONG$|\\n<PING\\n>PONG$|\\n>\\[?\\{("id":\\d+,)?"method":"(query|mutation|subscription|connectionPara\
+ms)"',"pingPattern":"^PING$","ping":"PING","pong":"PONG"},{"name":"SignalR","opening":'\\n>\\{"protocol":"json",.*\\x1e\\n<|\\n<\\{\\}\\x1e\\n>\\{"protocol":"json",',
+"pingPattern":'^\\{"type":6\\}\\x1e$',"ping":'{"type":6}',"periodic":true,"mutual":true},{"name":"SignalR with MessagePack, and Blazor","opening":'\\n>\\{"protoc\
+ol":"(messagepack|blazorpack)",.*\\x1e\\n<',"pingPattern":"^ApEG$","ping":"ApEG","periodic":true,"mutual":true,"binary":true}];var OPENING={messages:2,characters:100};
+var STAND_IN_MS={firstInterval:4400,jitter:250,ping:1e3,pong:700};var DEFAULTS={minBackoffMs:250,maxBackoffMs:3e4,handshakeTimeoutMs:15e3,confirmTimeoutMs:6e4,maxPending:1024,
+maxMessageBytes:1<<20};var GapError=class extends Error{name="GapError";constructor(after,{oldest=START,newest=START}){super(`replay gap: cannot resume after ${after}\
+, the transcript ${newest===START?"is empty":`holds ${oldest} to ${newest}`}`);this.after=after;this.oldest=oldest;this.newest=newest}};var CloseError=class extends Error{name="\
+CloseError";constructor(code,reason){super(`closed with code ${code}${reason?`: ${reason}`:""}`);this.code=code;this.reason=reason}};var NoSessionError=class extends Error{};
+var NoNodeError=class extends NoSessionError{constructor(evidence){super(`${evidence}: ${NEEDS_REPLAY}`)}};var LossError=class extends Error{};var HandshakeError=class extends Error{name="\
+HandshakeError";constructor(status){super(`handshake rejected with status ${status}`);this.status=status}};var RefusedError=class extends Error{name="RefusedErr\
+or";constructor(status){super(`the backend refused the connection with status ${status}`);this.status=status}};function rawPayload(message){if(typeof message===
+"string")return{$text:message};return{$binary:toBase64(message)}}function rawMessage(payload){const{$text,$binary}=payload??{};const wrapped=Object.keys(payload??
+{}).length===1;if(wrapped&&typeof $binary==="string")return fromBase64($binary);return wrapped&&typeof $text==="string"?$text:JSON.stringify(payload)}var Session=class{#options;#hasConfirmTimeout;#atSite;#url;#protocol;#createSocket;#cursor;#pending=new Map;#reported=new Set;#cancelled=new Set;#run=null;#connection=null;#timer;#tasks=[];#busy=false;#handling=null;constructor(options){
 this.#options={...DEFAULTS,...options};for(const name of Object.keys(DEFAULTS)){const value=options[name]??DEFAULTS[name];this.#options[name]=value;if(!Number.isFinite(
 value)||value<=0)throw new RangeError(`${name} must be a positive number, got ${value}`)}this.#hasConfirmTimeout=Boolean(options.confirmTimeoutMs);this.#atSite=
 options[AT_SITE];if(this.#atSite)this.#atSite.retryNow=()=>this.#onWake({type:"online"});checkId("sessionId",options.sessionId);this.#cursor=options.after??START;
 checkStart(options);this.#url=endpoint(options.url);this.#url.searchParams.set("session_id",options.sessionId);this.#url.searchParams.set("on_gap","message");this.#url.
-searchParams.set("heartbeat","true");this.#url.searchParams.set("parts","true");if(options.inbox)this.#url.searchParams.set("backend","none");if(options.allowUnrecorded)
-this.#url.searchParams.set("on_store_failure","relay");const{process}=globalThis;const token=options.token??process?.env?.AQUIFER_TOKEN?.trim();const others=[...token?
-[TOKEN_PREFIX+base64url(token)]:[],...options.subprotocols??[]];this.#protocol=others.length>0?[SUBPROTOCOL,...others]:SUBPROTOCOL;this.#createSocket=socketFactory(
-options,globalThis.WebSocket)}get cursor(){return this.#cursor}get pending(){return[...this.#pending.keys()]}run(handler){return new Promise((resolve,reject)=>{
-if(this.#run)throw new Error("the session is already running");this.#run={handler,resolve,reject,failures:0};for(const type of WAKE_EVENTS)globalThis.addEventListener?.(
-type,this.#onWake,true);this.#connect(this.#run)})}send(payload,id=randomId()){checkId("id",id);const json=JSON.stringify(payload);if(json===void 0)throw new TypeError(
-`payload must be a JSON value, got ${typeof payload}`);const message=`{"type":"command","message_id":${JSON.stringify(id)},"payload":${json}}`;const{maxMessageBytes,
-maxPending}=this.#options;const size=byteLength(message);if(size>maxMessageBytes)throw new RangeError(`a command must have at most ${maxMessageBytes} bytes, got\
- ${size}`);if(this.#pending.has(id))return id;if(this.#pending.size>=maxPending)throw new RangeError(`${maxPending} commands are still unrecorded (maxPending)`);
-const command={message};this.#pending.set(id,command);if(this.#connection?.ready){transmit(this.#connection,command);if(this.#pending.size===1)this.#watchSilence(
-this.#connection)}return id}rewind(){this.#cursor=START}close(code){if(code!==void 0&&!endsSession(code))throw new RangeError(`code must be 1000 or 4000 to 4999\
-, got ${code}`);const run=this.#finish(code);if(run)this.#enqueue(run.resolve)}#enqueue(task){this.#tasks.push(task);if(!this.#busy)this.#runTasks()}async#runTasks(){
-this.#busy=true;while(this.#tasks.length>0){try{this.#tasks.shift()?.()}catch(error){this.#finish()?.reject(error)}if(this.#handling)await this.#handling;this.#handling=
-null}this.#busy=false}#deliver(run,message,onHandled){const{handler}=run;const result=handler(message);if(typeof result?.then!=="function")return onHandled?.();
-this.#handling=Promise.resolve(result).then(()=>onHandled?.()).catch(error=>{if(this.#run===run)this.#finish();run.reject(error)})}#connect(run){const connection={
-run,openedAt:0,healthy:false,notBefore:0,failure:"",silentSince:0,wokeAt:0,parts:""};const guard=listener=>(...args)=>{this.#enqueue(()=>{if(this.#connection===
-connection)listener(...args)})};this.#connection=connection;guard(()=>{const start=startParameter(this.#cursor,this.#options)??`after=${START}`;const socket=this.#createSocket(
-`${this.#url.href}&${start}`,this.#protocol);connection.socket=socket;socket.onopen=guard(()=>this.#opened(connection));socket.onmessage=guard(event=>this.#receiveText(
-connection,String(event.data)));socket.onclose=guard(event=>this.#closed(connection,event.code,event.reason));socket.onerror=guard(()=>connection.openedAt||this.#closed(
-connection,1006,""));socket.on?.("unexpected-response",guard((_,response)=>this.#rejected(connection,response)));if(!this.#atSite||this.#cursor!==START)this.#expireIn(
-connection,this.#options.handshakeTimeoutMs,"no handshake")})()}#sendPending(connection){const{run,unrecorded}=connection;connection.ready=true;for(const[id,command]of this.#pending){
-if(command.relayed||unrecorded&&(command.firstSentOn??connection)!==connection){this.#enqueue(()=>{if(this.#run===run&&this.#pending.delete(id))this.#deliver(run,
-{type:"error",reason:"maybe_executed",message_id:id})})}else{transmit(connection,command)}}}#opened(connection){connection.openedAt=Date.now();if(!this.#atSite)
-this.#sendPending(connection);else if(connection.socket?.protocol!==SUBPROTOCOL)throw new NoNodeError(`the site did not select ${SUBPROTOCOL}`);connection.silentSince=
-connection.openedAt;this.#watchSilence(connection)}#receiveText(connection,text){const parse=this.#atSite?parseKeepingPayload:JSON.parse;if(this.#atSite&&!connection.
-heartbeats&&!/^\{"type":"(heartbeat|error)"/.test(text)){throw new NoNodeError("the site's first message is not from an Aquifer node")}this.#atSite?.onData();if(text.
-startsWith("+")){connection.parts+=text.slice(1)}else if(text.startsWith("=")){this.#receive(connection,parse(connection.parts+text.slice(1)));connection.parts=
-""}else{const message=parse(text);if(!this.#atSite)this.#trackWaitingRoom(connection,message);connection.heartbeats||=message.type==="heartbeat";if(message.type!==
-"heartbeat")this.#receive(connection,message)}connection.silentSince=Date.now();if(this.#connection===connection)this.#watchSilence(connection)}#trackWaitingRoom(connection,{
-type}){if(type==="heartbeat"&&!connection.ready)this.#sendPending(connection);if(type==="status"&&connection.heartbeats===void 0)connection.ready=false}#receive(connection,message){
-const{run}=connection;if(["ack","event","loss","command"].includes(message.type)){const cursor=message.stream_id;if(isAfter(cursor,this.#cursor)){this.#deliver(
-run,message,()=>{this.#cursor=cursor;connection.healthy=true})}}else if(message.type==="error"&&message.reason==="maybe_executed"){if(!this.#reported.has(message.
-stream_id)){this.#deliver(run,message,()=>{this.#reported.add(message.stream_id);if(this.#reported.size>MAX_REPORTS)this.#reported.delete(this.#reported.values().
-next().value)})}}else if(message.type==="error"&&message.reason==="backend_refused"&&!this.#atSite){this.#deliver(run,message,()=>{throw new RefusedError(message.
-code??0)})}else if(this.#apply(connection,message)){this.#deliver(run,message)}}#apply(connection,message){switch(`${message.type} ${(message.type==="status"?message.
-state:message.reason)??""}`.trim()){case"status unrecorded":this.#cursor=message.stream_id;connection.unrecorded=true;if(connection.ready)this.#sendPending(connection);
-break;case"status connected":if(!connection.ready)this.#sendPending(connection);break;case"command_relayed":case"command_recorded":connection.healthy=true;return this.#pending.
-delete(message.message_id??"");case"status replaying":if(this.#cursor===START)this.#cursor=message.stream_id??START;break;case"status replay_complete":if(message.
-epoch&&!this.#cursor.startsWith(`${message.epoch}-`))this.#cursor=`${message.epoch}-0`;break;case"status server_draining":case"error handshake_rejected":case"er\
-ror backend_refused":connection.notBefore=Date.now()+(message.retry_after_ms??0);break;case"error replay_gap":throw new GapError(this.#cursor,message);case"erro\
-r server_draining":return false;case"error invalid_message":this.#pending.delete(message.message_id??"");break;case"error backend_protocol":case"error backend_b\
-locked":connection.failure=[message.reason,message.error].filter(Boolean).join(": ");break}return true}#closed(connection,code,reason){if(code===1e3&&!connection.
-failure&&!this.#atSite)return this.close();const error=new CloseError(code,connection.failure||reason);if(endsSession(code)||code===1009)throw error;if(!connection.
-openedAt)connection.notBefore=Date.now()+HIDDEN_RETRY_AFTER_MS;this.#retry(connection,error,!connection.openedAt)}#rejected(connection,{statusCode,headers}){const error=new HandshakeError(
-statusCode);if(!isTemporary(statusCode))throw error;const retryAfter=headers["retry-after"]??"";connection.notBefore=/^\d+$/.test(retryAfter)?Date.now()+1e3*Number(
-retryAfter):Date.parse(retryAfter)||0;this.#retry(connection,error,statusCode===503&&retryAfter!=="")}#retry({run,openedAt,healthy,notBefore},cause,unavailable){
-this.#disconnect();if(healthy||openedAt&&Date.now()-openedAt>=HEALTHY_AFTER_MS)run.failures=0;if(unavailable)run.failures=Math.min(run.failures,MAX_UNAVAILABLE_DOUBLINGS);
-run.notBefore=notBefore;const{minBackoffMs,maxBackoffMs,onRetry}=this.#options;const limit=Math.min(minBackoffMs*2**run.failures++,maxBackoffMs);const delay=Math.
-max(notBefore-Date.now(),0)+limit*(1-Math.random()/2);this.#setTimer(delay,()=>this.#connect(run));onRetry?.(cause,delay)}#watchSilence(connection){const{heartbeats=true,
-silentSince,wokeAt}=connection;const unconfirmed=this.#pending.size>0;if(unconfirmed&&(this.#hasConfirmTimeout||!heartbeats)){return this.#expireIn(connection,this.#options.
-confirmTimeoutMs,"no response to a command")}if(!heartbeats)return this.#clearTimer();let limit=Math.abs(Date.now()-wokeAt)<CATCH_UP_MS?SILENCE_MS.afterWake:SILENCE_MS.
-listening;if(this.#atSite?.expendable&&!connection.heartbeats)limit=SILENCE_MS.afterUpgrade;const left=Math.min(silentSince+limit-Date.now(),unconfirmed?SILENCE_MS.
-unconfirmed:limit);const delay=Math.max(left,CATCH_UP_MS);const dueAt=Date.now()+delay;const Silence=this.#atSite&&!connection.heartbeats?NoNodeError:Error;const expire=()=>this.#retry(
-connection,new Silence(`no message from the node for ${Date.now()-silentSince} ms`));this.#setTimer(delay,()=>{const bytes=[...this.#pending.values()].reduce((sum,command)=>sum+
-byteLength(command.message),0);const upload=1e3*Math.floor(bytes/UPLOAD_BYTES_PER_SECOND);const catchUp=Date.now()-dueAt>LATE_TIMER_MS?CATCH_UP_MS:0;const extension=Math.
-max(Math.min(upload,silentSince+DEFAULTS.confirmTimeoutMs-Date.now()),catchUp);if(extension>0)this.#setTimer(extension,expire);else expire()})}#onWake=({type})=>{
-this.#enqueue(()=>{const run=this.#run;const connection=this.#connection;const mayRedial=type==="online"&&!(this.#atSite&&this.#cursor===START);if(connection?.openedAt){
-connection.wokeAt=Date.now();this.#watchSilence(connection)}else if(run&&(!connection||mayRedial)){this.#disconnect();this.#setTimer(Math.max((run.notBefore??0)-
-Date.now(),0),()=>this.#connect(run))}})};#expireIn(connection,ms,what){this.#setTimer(ms,()=>this.#retry(connection,new Error(`${what} within ${ms} ms`)))}#setTimer(ms,callback){
+searchParams.set("heartbeat","true");this.#url.searchParams.set("parts","true");if(options.inbox)this.#url.searchParams.set("backend","none");if(options.live)this.#url.
+searchParams.set("live","true");if(options.allowUnrecorded)this.#url.searchParams.set("on_store_failure","relay");const{process}=globalThis;const token=options.
+token??process?.env?.AQUIFER_TOKEN?.trim();const others=[...token?[TOKEN_PREFIX+base64url(token)]:[],...options.subprotocols??[]];this.#protocol=others.length>0?
+[SUBPROTOCOL,...others]:SUBPROTOCOL;this.#createSocket=socketFactory(options,globalThis.WebSocket)}get cursor(){return this.#cursor}get pending(){return[...this.#pending.
+keys()]}run(handler){return new Promise((resolve,reject)=>{if(this.#run)throw new Error("the session is already running");this.#run={handler,resolve,reject,failures:0};
+for(const type of WAKE_EVENTS)globalThis.addEventListener?.(type,this.#onWake,true);this.#connect(this.#run)})}send(payload,id=randomId()){checkId("id",id);const json=JSON.
+stringify(payload);if(json===void 0)throw new TypeError(`payload must be a JSON value, got ${typeof payload}`);const message=`{"type":"command","message_id":${JSON.
+stringify(id)},"payload":${json}}`;const{maxMessageBytes,maxPending}=this.#options;const size=byteLength(message);if(size>maxMessageBytes)throw new RangeError(`\
+a command must have at most ${maxMessageBytes} bytes, got ${size}`);if(this.#pending.has(id))return id;if(this.#pending.size>=maxPending)throw new RangeError(`${maxPending}\
+ commands are still unrecorded (maxPending)`);const command={message};this.#pending.set(id,command);if(this.#connection?.ready){transmit(this.#connection,command);
+if(this.#pending.size===1)this.#watchSilence(this.#connection)}return id}cancel(jobId){checkId("jobId",jobId);if(!this.#options.live)throw new TypeError("cancel\
+ needs the option live");this.#cancelled.add(jobId);if(this.#connection?.jobs?.has(jobId))this.#connection.socket?.send(JSON.stringify({type:"cancel",job_id:jobId}))}rewind(){
+this.#cursor=START}close(code){if(code!==void 0&&!endsSession(code))throw new RangeError(`code must be 1000 or 4000 to 4999, got ${code}`);const run=this.#finish(
+code);if(run)this.#enqueue(run.resolve)}#enqueue(task){this.#tasks.push(task);if(!this.#busy)this.#runTasks()}async#runTasks(){this.#busy=true;while(this.#tasks.
+length>0){try{this.#tasks.shift()?.()}catch(error){this.#finish()?.reject(error)}if(this.#handling)await this.#handling;this.#handling=null}this.#busy=false}#deliver(run,message,onHandled){
+const{handler}=run;const result=handler(message);if(typeof result?.then!=="function")return onHandled?.();this.#handling=Promise.resolve(result).then(()=>onHandled?.()).
+catch(error=>{if(this.#run===run)this.#finish();run.reject(error)})}#connect(run){const connection={run,openedAt:0,healthy:false,notBefore:0,failure:"",silentSince:0,
+wokeAt:0,parts:""};const guard=listener=>(...args)=>{this.#enqueue(()=>{if(this.#connection===connection)listener(...args)})};this.#connection=connection;guard(
+()=>{const start=startParameter(this.#cursor,this.#options)??`after=${START}`;const socket=this.#createSocket(`${this.#url.href}&${start}`,this.#protocol);connection.
+socket=socket;socket.onopen=guard(()=>this.#opened(connection));socket.onmessage=guard(event=>this.#receiveText(connection,String(event.data)));socket.onclose=guard(
+event=>this.#closed(connection,event.code,event.reason));socket.onerror=guard(()=>connection.openedAt||this.#closed(connection,1006,""));socket.on?.("unexpected\
+-response",guard((_,response)=>this.#rejected(connection,response)));if(!this.#atSite||this.#cursor!==START)this.#expireIn(connection,this.#options.handshakeTimeoutMs,
+"no handshake")})()}#sendPending(connection){const{run,unrecorded}=connection;connection.ready=true;for(const[id,command]of this.#pending){if(command.relayed||unrecorded&&
+(command.firstSentOn??connection)!==connection){this.#enqueue(()=>{if(this.#run===run&&this.#pending.delete(id))this.#deliver(run,{type:"error",reason:"maybe_ex\
+ecuted",message_id:id})})}else{transmit(connection,command)}}}#opened(connection){connection.openedAt=Date.now();if(!this.#atSite)this.#sendPending(connection);else if(connection.
+socket?.protocol!==SUBPROTOCOL)throw new NoNodeError(`the site did not select ${SUBPROTOCOL}`);connection.silentSince=connection.openedAt;this.#watchSilence(connection)}#receiveText(connection,text){
+const parse=this.#atSite?parseKeepingPayload:JSON.parse;if(this.#atSite&&!connection.heartbeats&&!/^\{"type":"(heartbeat|error)"/.test(text)){throw new NoNodeError(
+"the site's first message is not from an Aquifer node")}this.#atSite?.onData();if(text.startsWith("+")){connection.parts+=text.slice(1)}else if(text.startsWith(
+"=")){this.#receive(connection,parse(connection.parts+text.slice(1)));connection.parts=""}else{const message=parse(text);if(!this.#atSite)this.#trackWaitingRoom(
+connection,message);connection.heartbeats||=message.type==="heartbeat";if(message.type!=="heartbeat")this.#receive(connection,message)}connection.silentSince=Date.
+now();if(this.#connection===connection)this.#watchSilence(connection)}#trackWaitingRoom(connection,{type}){if(type==="heartbeat"&&!connection.ready)this.#sendPending(
+connection);if(type==="status"&&connection.heartbeats===void 0)connection.ready=false}#receive(connection,message){const{run}=connection;if(this.#options.live)this.#trackJobs(
+connection,message);if(["ack","event","loss","command"].includes(message.type)){const cursor=message.stream_id;if(isAfter(cursor,this.#cursor)){this.#deliver(run,
+message,()=>{this.#cursor=cursor;connection.healthy=true})}}else if(message.type==="error"&&message.reason==="maybe_executed"){if(!this.#reported.has(message.stream_id)){
+this.#deliver(run,message,()=>{this.#reported.add(message.stream_id);if(this.#reported.size>MAX_REPORTS)this.#reported.delete(this.#reported.values().next().value)})}}else if(message.
+type==="error"&&message.reason==="backend_refused"&&!this.#atSite){this.#deliver(run,message,()=>{throw new RefusedError(message.code??0)})}else if(this.#apply(
+connection,message)){this.#deliver(run,message)}}#trackJobs(connection,message){const{type,job_id:id=""}=message;const ended=endedJob(message);connection.jobs??=
+new Set;if(ended){connection.jobs.delete(ended);this.#cancelled.delete(ended)}else if(type==="job"&&!connection.jobs.has(id)){connection.jobs.add(id);if(this.#cancelled.
+has(id))this.cancel(id)}}#apply(connection,message){switch(`${message.type} ${(message.type==="status"?message.state:message.reason)??""}`.trim()){case"status u\
+nrecorded":this.#cursor=message.stream_id;connection.unrecorded=true;if(connection.ready)this.#sendPending(connection);break;case"status connected":if(!connection.
+ready)this.#sendPending(connection);break;case"command_relayed":case"command_recorded":connection.healthy=true;return this.#pending.delete(message.message_id??"");case"\
+status replaying":if(this.#cursor===START)this.#cursor=message.stream_id??START;break;case"status replay_complete":if(message.epoch&&!this.#cursor.startsWith(`${message.
+epoch}-`))this.#cursor=`${message.epoch}-0`;break;case"status server_draining":case"error handshake_rejected":case"error backend_refused":connection.notBefore=Date.
+now()+(message.retry_after_ms??0);break;case"error replay_gap":throw new GapError(this.#cursor,message);case"error server_draining":return false;case"error inva\
+lid_message":this.#pending.delete(message.message_id??"");break;case"error backend_protocol":case"error backend_blocked":connection.failure=[message.reason,message.
+error].filter(Boolean).join(": ");break}return true}#closed(connection,code,reason){if(code===1e3&&!connection.failure&&!this.#atSite)return this.close();const error=new CloseError(
+code,connection.failure||reason);if(endsSession(code)||code===1009)throw error;if(!connection.openedAt)connection.notBefore=Date.now()+HIDDEN_RETRY_AFTER_MS;this.#retry(
+connection,error,!connection.openedAt)}#rejected(connection,{statusCode,headers}){const error=new HandshakeError(statusCode);if(!isTemporary(statusCode))throw error;
+const retryAfter=headers["retry-after"]??"";connection.notBefore=/^\d+$/.test(retryAfter)?Date.now()+1e3*Number(retryAfter):Date.parse(retryAfter)||0;this.#retry(
+connection,error,statusCode===503&&retryAfter!=="")}#retry({run,openedAt,healthy,notBefore},cause,unavailable){this.#disconnect();if(healthy||openedAt&&Date.now()-
+openedAt>=HEALTHY_AFTER_MS)run.failures=0;if(unavailable)run.failures=Math.min(run.failures,MAX_UNAVAILABLE_DOUBLINGS);run.notBefore=notBefore;const{minBackoffMs,
+maxBackoffMs,onRetry}=this.#options;const limit=Math.min(minBackoffMs*2**run.failures++,maxBackoffMs);const delay=Math.max(notBefore-Date.now(),0)+limit*(1-Math.
+random()/2);this.#setTimer(delay,()=>this.#connect(run));onRetry?.(cause,delay)}#watchSilence(connection){const{heartbeats=true,silentSince,wokeAt}=connection;const unconfirmed=this.#pending.
+size>0;if(unconfirmed&&(this.#hasConfirmTimeout||!heartbeats)){return this.#expireIn(connection,this.#options.confirmTimeoutMs,"no response to a command")}if(!heartbeats)
+return this.#clearTimer();let limit=Math.abs(Date.now()-wokeAt)<CATCH_UP_MS?SILENCE_MS.afterWake:SILENCE_MS.listening;if(this.#atSite?.expendable&&!connection.heartbeats)
+limit=SILENCE_MS.afterUpgrade;const left=Math.min(silentSince+limit-Date.now(),unconfirmed?SILENCE_MS.unconfirmed:limit);const delay=Math.max(left,CATCH_UP_MS);
+const dueAt=Date.now()+delay;const Silence=this.#atSite&&!connection.heartbeats?NoNodeError:Error;const expire=()=>this.#retry(connection,new Silence(`no messag\
+e from the node for ${Date.now()-silentSince} ms`));this.#setTimer(delay,()=>{const bytes=[...this.#pending.values()].reduce((sum,command)=>sum+byteLength(command.
+message),0);const upload=1e3*Math.floor(bytes/UPLOAD_BYTES_PER_SECOND);const catchUp=Date.now()-dueAt>LATE_TIMER_MS?CATCH_UP_MS:0;const extension=Math.max(Math.
+min(upload,silentSince+DEFAULTS.confirmTimeoutMs-Date.now()),catchUp);if(extension>0)this.#setTimer(extension,expire);else expire()})}#onWake=({type})=>{this.#enqueue(
+()=>{const run=this.#run;const connection=this.#connection;const mayRedial=type==="online"&&!(this.#atSite&&this.#cursor===START);if(connection?.openedAt){connection.
+wokeAt=Date.now();this.#watchSilence(connection)}else if(run&&(!connection||mayRedial)){this.#disconnect();this.#setTimer(Math.max((run.notBefore??0)-Date.now(),
+0),()=>this.#connect(run))}})};#expireIn(connection,ms,what){this.#setTimer(ms,()=>this.#retry(connection,new Error(`${what} within ${ms} ms`)))}#setTimer(ms,callback){
 this.#clearTimer();const expire=()=>{if(this.#timer===timer)callback()};const timer=setTimeout(()=>this.#enqueue(expire),Math.min(ms,2**31-1));if(this.#atSite?.
 onlyClosing)Object(timer).unref?.();this.#timer=timer}#clearTimer(){clearTimeout(this.#timer);this.#timer=void 0}#finish(code){const run=this.#run;this.#run=null;
 for(const type of WAKE_EVENTS)globalThis.removeEventListener?.(type,this.#onWake,true);this.#disconnect(code);return run}#disconnect(code){this.#clearTimer();const socket=this.#connection?.
@@ -100,28 +104,42 @@ this,"error")}set onerror(handler){setEventHandler(this,"error",handler)}get onc
 "close",handler)}};var eventHandlers=new WeakMap;function eventHandler(target,type){return eventHandlers.get(target)?.[type]??null}function setEventHandler(target,type,value){
 const handler=typeof value==="function"?value:null;eventHandlers.set(target,{...eventHandlers.get(target),[type]:handler});if(handler)EventTarget.prototype.addEventListener.
 call(target,type,callEventHandler);else EventTarget.prototype.removeEventListener.call(target,type,callEventHandler)}function callEventHandler(event){eventHandler(
-this,event.type)?.call(this,event)}var ResumingWebSocket=class _ResumingWebSocket extends SocketBase{static#closedOffline=new Set;#url;#named;#hasFallback;#unsent;#session;#probe;#site={
+this,event.type)?.call(this,event)}var LiveJob=class extends SocketEventTarget{#id;#key;#cancel;#progress=null;#response=null;#body;#text="";#interrupted=false;#ended=false;constructor({
+job_id="",idempotent_key=""},cancel){super();this.#id=job_id;this.#key=idempotent_key;this.#cancel=cancel}get id(){return this.#id}get idempotentKey(){return this.#key}get progress(){
+return this.#progress}get response(){return this.#response}get ended(){return this.#ended}get onprogress(){return eventHandler(this,"progress")}set onprogress(handler){
+setEventHandler(this,"progress",handler)}get onresponse(){return eventHandler(this,"response")}set onresponse(handler){setEventHandler(this,"response",handler)}get onend(){
+return eventHandler(this,"end")}set onend(handler){setEventHandler(this,"end",handler)}cancel(){if(!this.#ended)this.#cancel()}[UPDATE](message){const{type,progress,
+text,offset,response_status:status=0}=message;if(type==="event"){this.#end(JSON.parse(message.payload))}else if(message.gone){this.#end({})}else if(progress){this.#progress=
+progress;this.dispatchEvent(new Event("progress"))}else if(text!==void 0){if(!offset)this.#start(status);this.#write(text)}else{this.#interrupted=true}}#start(status){
+this.#abort("the response has started anew");this.#text="";this.#interrupted=false;let opened;const body=new ReadableStream({start:controller=>{this.#body=opened=
+controller},cancel:()=>{if(this.#body===opened)this.#body=void 0}});const init={status:status>=200&&status<=599?status:502};this.#response=new Response([204,205,
+304].includes(status)?null:body,init);this.dispatchEvent(new Event("response"))}#write(text){this.#text+=text;if(text)this.#body?.enqueue(new TextEncoder().encode(
+text))}#abort(reason){this.#body?.error(new DOMException(reason,"AbortError"));this.#body=void 0}#end({status,response_status:code,body="",body_truncated,body_encoding}){
+const whole=code&&!body_truncated&&!body_encoding;if(whole){if(this.#response?.status!==code||!body.startsWith(this.#text))this.#start(code);this.#write(body.slice(
+this.#text.length))}if(whole||status==="completed"&&!this.#interrupted)this.#body?.close();else this.#abort("the job has ended without the rest of its response");
+this.#ended=true;this.dispatchEvent(new Event("end"))}};var ResumingWebSocket=class _ResumingWebSocket extends SocketBase{static#closedOffline=new Set;#url;#named;#hasFallback;#unsent;#session;#probe;#site={
 expendable:false,onlyClosing:false,onData:()=>this.#standIn?.nodeResponded()};#standIn;#socket;#online=false;#mayUnload=false;#readyState=this.CONNECTING;#protocol="";#binaryType=REACT_NATIVE?
-"arraybuffer":"blob";#backlog=[];#history;#reconnects;#connectedAt=0;#shortConnections=0;#reopenTimer;#idPrefix=`${randomId()}-`;#sendCount=0;#unconfirmed=new Map;#bufferedAmount=0;#reading=null;#closing=null;#successors=[];#closeQueued=false;#ended=false;#rejection=null;#outage=null;constructor(url,protocols,options){
+"arraybuffer":"blob";#backlog=[];#history;#jobs=new Map;#live;#reconnects;#connectedAt=0;#shortConnections=0;#reopenTimer;#idPrefix=`${randomId()}-`;#sendCount=0;#unconfirmed=new Map;#bufferedAmount=0;#reading=null;#closing=null;#successors=[];#closeQueued=false;#ended=false;#rejection=null;#outage=null;constructor(url,protocols,options){
 super();const hasProtocols=typeof protocols==="string"||Symbol.iterator in Object(protocols);const all={...hasProtocols?{protocols}:protocols,...options};const{
 session,sent,token=""}=all;const subprotocols=protocolList(all.protocols??[]);this.#url=siteUrl(url);if(session!==void 0)checkId("session",session);this.#named=
-session!==void 0;checkNamedOptions(all);this.#reconnects=all.reconnect===true;this.#hasFallback=this.#site.expendable=HAS_FALLBACK in all;this.#unsent=all[UNSENT];
-this.#probe=all.createSocket?null:new RefusalProbe(this.#url);const sessionId=session??randomUuid();const parameters=[`session_id=${encodeURIComponent(sessionId)}`,
-"on_gap=message"];parameters.push("heartbeat=true","parts=true",session?"named=true":"confirm=true",...sent?["commands=true"]:[]);if(session&&/^[0-9a-f-]{36}$/i.
+session!==void 0;checkNamedOptions(all);this.#reconnects=all.reconnect===true;this.#live=all.live===true;this.#hasFallback=this.#site.expendable=HAS_FALLBACK in
+all;this.#unsent=all[UNSENT];this.#probe=all.createSocket?null:new RefusalProbe(this.#url);const sessionId=session??randomUuid();const parameters=[`session_id=${encodeURIComponent(
+sessionId)}`,"on_gap=message"];parameters.push("heartbeat=true","parts=true",session?"named=true":"confirm=true",...sent?["commands=true"]:[]);if(session&&/^[0-9a-f-]{36}$/i.
 test(session))parameters.push(`client_key=${browserKey()}`);const create=socketFactory(all,NativeWebSocket??globalThis.WebSocket);const shared={...SITE_OPTIONS,
 url:this.#url,sessionId,token,subprotocols};const onChange=()=>queueTask(()=>this.#readyState<this.CLOSING&&this.dispatchEvent(new Event("history")));this.#history=
 new HistoryTracker(all,onChange,page=>{const address=withParameters(this.#url,[...parameters,...page]);return{...shared,createSocket:(_,protocol)=>create(address,
 protocol)}});const createSocket=(_,protocol)=>{const start=startParameter(this.#session.cursor,this.#history.start);const live=[...parameters,"on_loss=close","o\
-n_store_failure=relay",...start?[start]:[]];this.#socket=create(withParameters(this.#url,live),protocol);return this.#socket};const onRetry=cause=>this.#disconnected(
-cause);const atSite={[AT_SITE]:this.#site};this.#session=new Session({...shared,...atSite,createSocket,onRetry});if(!session)for(const type of UNLOAD_EVENTS)globalThis.
-addEventListener?.(type,this.#onUnload);this.#startAfterPredecessor()}#startAfterPredecessor(){const{host,pathname}=this.#url;const predecessor=[..._ResumingWebSocket.#closedOffline].
-find(old=>old.#url.host===host&&old.#url.pathname===pathname);if(!predecessor)return this.#run();new Promise(resolve=>{predecessor.#successors.push(()=>resolve(
-void 0));setTimeout(resolve,SUCCESSOR_MS.limit)}).then(this.#run);if(!predecessor.#online)predecessor.#site.retryNow?.()}#run=()=>{if(!this.#ended)this.#session.
-run(message=>this.#receive(message)).catch(error=>this.#fail(error))};get url(){return this.#url.href}get readyState(){return this.#readyState}get protocol(){return this.#protocol}get extensions(){
-return""}get bufferedAmount(){return this.#bufferedAmount}get binaryType(){return this.#binaryType}set binaryType(type){if(type==="blob"||type==="arraybuffer")this.#binaryType=
-type}get history(){return this.#history.state}get onhistory(){return eventHandler(this,"history")}set onhistory(handler){setEventHandler(this,"history",handler)}get onreconnect(){
-return eventHandler(this,"reconnect")}set onreconnect(handler){setEventHandler(this,"reconnect",handler)}async earlier(count){checkCount("count",count);if(this.#readyState===
-this.CONNECTING)throw new DOMException("earlier needs an open socket","InvalidStateError");return(await this.#history.earlier(count)).map(message=>this.#event(contentOf(
+n_store_failure=relay",...start?[start]:[]];if(this.#live)live.push("live=true");this.#socket=create(withParameters(this.#url,live),protocol);return this.#socket};
+const onRetry=cause=>this.#disconnected(cause);const atSite={[AT_SITE]:this.#site};this.#session=new Session({...shared,...atSite,createSocket,onRetry,live:this.#live});
+if(!session)for(const type of UNLOAD_EVENTS)globalThis.addEventListener?.(type,this.#onUnload);this.#startAfterPredecessor()}#startAfterPredecessor(){const{host,
+pathname}=this.#url;const predecessor=[..._ResumingWebSocket.#closedOffline].find(old=>old.#url.host===host&&old.#url.pathname===pathname);if(!predecessor)return this.#run();
+new Promise(resolve=>{predecessor.#successors.push(()=>resolve(void 0));setTimeout(resolve,SUCCESSOR_MS.limit)}).then(this.#run);if(!predecessor.#online)predecessor.#site.
+retryNow?.()}#run=()=>{if(!this.#ended)this.#session.run(message=>this.#receive(message)).catch(error=>this.#fail(error))};get url(){return this.#url.href}get readyState(){
+return this.#readyState}get protocol(){return this.#protocol}get extensions(){return""}get bufferedAmount(){return this.#bufferedAmount}get binaryType(){return this.#binaryType}set binaryType(type){
+if(type==="blob"||type==="arraybuffer")this.#binaryType=type}get history(){return this.#history.state}get onhistory(){return eventHandler(this,"history")}set onhistory(handler){
+setEventHandler(this,"history",handler)}get onreconnect(){return eventHandler(this,"reconnect")}set onreconnect(handler){setEventHandler(this,"reconnect",handler)}get onjob(){
+return eventHandler(this,"job")}set onjob(handler){setEventHandler(this,"job",handler)}async earlier(count){checkCount("count",count);if(this.#readyState===this.
+CONNECTING)throw new DOMException("earlier needs an open socket","InvalidStateError");return(await this.#history.earlier(count)).map(message=>this.#event(contentOf(
 message),message))}send(data){if(this.#readyState===this.CONNECTING)throw new DOMException("send needs an open socket, but it is still connecting","InvalidState\
 Error");if(this.#readyState===this.OPEN&&this.#standIn?.absorbsSent(data))return;const{size,payload}=outgoing(data);this.#bufferedAmount+=size;if(!this.#online&&
 this.#readyState===this.OPEN)this.#unsent?.push(data);if(this.#readyState!==this.OPEN||this.#ended)return;const id=this.#idPrefix+ ++this.#sendCount;this.#unconfirmed.
@@ -135,7 +153,8 @@ if(!this.#online){_ResumingWebSocket.#closedOffline.add(this);this.#queueClose(A
 this.#closing);this.#site.onlyClosing=true;if(this.#online)this.#sendClose();this.#queueClose(this.#closing)}#submit(payload,id){try{if(!this.#ended)this.#session.
 send(payload,id)}catch(error){this.#log(error);this.#leave({code:1009,reason:"message too big",wasClean:true})}}#receive(message){const{type,message_id:id}=message;
 const abandoned=this.#reconnects&&message.reason==="maybe_executed";if(type==="command_recorded"||type==="command_relayed"||abandoned){this.#bufferedAmount-=this.#unconfirmed.
-get(id)??0;this.#unconfirmed.delete(id);this.#continueClosing()}else if(type==="error"){this.#receiveError(message)}else if(message.state==="connected"){this.#connected(
+get(id)??0;this.#unconfirmed.delete(id);this.#continueClosing()}else if(type==="error"&&message.job_id){const job=this.#jobs.get(message.job_id);if(message.reason===
+"cancel_failed")setTimeout(()=>job?.cancel(),CANCEL_RETRY_MS)}else if(type==="error"){this.#receiveError(message)}else if(message.state==="connected"){this.#connected(
 message.subprotocol)}else if(this.#backlog){this.#backlog.push(message)}else{if(type!=="status")this.#outage=null;this.#queueMessage(message);if(type==="loss")throw closeOrLoss(
 message)}}#receiveError(message){const{reason,code=0}=message;if(reason!=="handshake_rejected"&&reason!=="backend_refused"){throw closeOrLoss(message)}const error=new Error(
 `${reason} with status ${code}${message.error?`: ${message.error}`:""}`);if(this.#hasFallback&&this.#backlog&&reason==="handshake_rejected")throw new NoSessionError(
@@ -146,54 +165,58 @@ foreunload"});const returns=this.#connectedAt>0;if(this.#backlog)this.#queueOpen
 this.#continueClosing()}#queueOpen(backlog,protocol){this.#backlog=null;this.#connectedAt=Date.now();this.#standIn??=new StandIn(`${this.#url.search} ${protocol}`,
 content=>this.#dispatchMessage(content));queueTask(()=>{if(this.#readyState>=this.CLOSING)return;const type=this.#readyState===this.OPEN?"reconnect":"open";this.#readyState=
 this.OPEN;this.#protocol=protocol;this.dispatchEvent(new Event(type))});this.#history.begin(backlog.find(({state})=>state==="replaying"));for(const message of backlog)
-this.#queueMessage(message)}#queueMessage(message){if(!this.#history.advance(message))return;if(message.type==="command"&&message.message_id?.startsWith(this.#idPrefix))
-return;const content=contentOf(message);const delivered={...message,stream_id:this.#history.cursor};const fromBackend=message.type==="event"&&!isAppended(message);
-queueTask(()=>{if(!(fromBackend&&this.#standIn?.absorbsReceived(content)))this.#dispatchMessage(content,delivered)})}#dispatchMessage(content,message={type:"eve\
-nt"}){if(this.#readyState===this.OPEN)this.dispatchEvent(this.#event(content,message))}#event(content,message){let data=typeof content==="string"?content:content.
-buffer;if(typeof data!=="string"&&this.#binaryType==="blob")data=new Blob([data]);const fields={data,origin:this.#url.origin,lastEventId:isAppended(message)&&message.
-message_id||""};const event=messageEvent(message.type==="event"?"message":"sent",fields);return Object.assign(event,{cursor:message.stream_id??START})}#disconnected(cause){
-const code=cause instanceof CloseError?cause.code:0;if(code>=3e3&&code===this.#closing?.code)throw cause;if(this.#persists&&this.#history.unrecorded&&!this.#backlog)
-throw new LossError(cause.message);const mayBeRefusal=this.#outage&&(code===1006||cause instanceof NoNodeError);this.#online=false;this.#standIn?.disconnected();
-this.#checkPatience(cause);if(mayBeRefusal)this.#probe?.handshakeFailed();else this.#probe?.reset();for(const start of this.#successors.splice(0))start();this.#continueClosing()}#checkPatience(cause){
-const reachedSite=cause instanceof CloseError?cause.code===1012||cause.code===1013:cause instanceof NoNodeError&&!this.#backlog;const rejection=this.#rejection??
-(reachedSite?cause:null);this.#rejection=null;if(this.#backlog){if(cause instanceof NoNodeError&&!this.#connectedAt)throw cause;if(!rejection&&!this.#persists){
-throw new NoSessionError(`could not connect (${cause.message}). If the site is up, ${NEEDS_REPLAY}`)}this.#startOver()}const now=Date.now();this.#outage??={since:now,
-last:now,attempts:0};const outage=this.#outage;outage.attempts=now-outage.last>SLEEP_MS?1:outage.attempts+1;outage.last=now;outage.rejectedSince=rejection?outage.
-rejectedSince??now:void 0;const expired=now-(outage.rejectedSince??now)>=PATIENCE_MS.rejections||now-outage.since>=PATIENCE_MS.failures;if(expired&&!this.#persists&&
-(this.#backlog||outage.attempts>=MIN_ATTEMPTS)){throw new Error(`gave up after ${Math.round((now-outage.since)/1e3)} s: ${(rejection??cause).message}`)}}get#persists(){
-return this.#reconnects&&!this.#closing}#startOver(){this.#backlog=[];this.#session.rewind()}#mayReopen(error){if(!(error instanceof CloseError))return error instanceof
-LossError||error instanceof GapError;const{code}=error;if(code===1e3)return!this.#history.unrecorded||Date.now()-this.#connectedAt>=HEALTHY_AFTER_MS;return code===
-CONNECTION_LOST||code<3e3&&code!==1008&&code!==1009}#reopen(){if(!this.#backlog&&Date.now()-this.#connectedAt>=HEALTHY_AFTER_MS)this.#shortConnections=0;this.#online=
-false;this.#standIn?.disconnected();this.#startOver();const limit=Math.min(DEFAULTS.minBackoffMs*2**this.#shortConnections++,SITE_OPTIONS.maxBackoffMs);this.#reopenTimer=
-setTimeout(this.#run,limit*(1-Math.random()/2))}#onUnload=({type})=>{this.#mayUnload=true;if(this.#online&&!this.#site.onlyClosing)this.#socket?.send(JSON.stringify(
-{type:"leaving",message_id:type}))};#sendClose(){const{code=1e3,reason=""}=this.#closing??{};this.#socket?.close(code===1005?1e3:code,reason)}#leave(outcome){if(this.#ended)
-return;this.#sendClose();this.#end(outcome)}#fail(error){if(this.#ended)return;if(this.#persists&&this.#mayReopen(error))return this.#reopen();const fallsBack=this.#hasFallback&&
-this.#backlog&&error instanceof NoSessionError;if(fallsBack||this.#site.onlyClosing)return this.#end(error);if(!(error instanceof CloseError))return this.#end(this.#log(
-error));if(this.#backlog?.some(hasContent))this.#queueOpen(this.#backlog,"");this.#end({code:error.code,reason:error.reason,wasClean:true})}#end(outcome){this.#ended=
-true;clearTimeout(this.#reopenTimer);this.#session.close();_ResumingWebSocket.#closedOffline.delete(this);for(const start of this.#successors.splice(0))setTimeout(
-start,SUCCESSOR_MS.forwarding);for(const type of UNLOAD_EVENTS)globalThis.removeEventListener?.(type,this.#onUnload);this.#queueClose(outcome)}#queueClose(outcome){
-if(this.#closeQueued)return;this.#closeQueued=true;const closure="wasClean"in outcome?outcome:ABNORMAL_CLOSURE;if(!("wasClean"in outcome)){queueTask(()=>{this.#readyState=
-this.CLOSED;this.dispatchEvent(Object.assign(new Event("error"),{error:outcome,message:outcome.message}))})}queueTask(()=>{this.#readyState=this.CLOSED;this.#standIn?.
-stop();this.dispatchEvent(closeEvent(closure))})}#log(error){const lost=this.#unconfirmed.size>0?`; unconfirmed messages: ${this.#unconfirmed.size}`:"";console.
-error(`ResumingWebSocket to ${this.#url.origin}${this.#url.pathname} failed: ${error.message}${lost}`);return error}};var HistoryTracker=class{state={earlier:false,
-trimmed:false,unavailable:false,lost:false};cursor;unrecorded=false;#last;#onChange;#pageOptions;#until;#paging=Promise.resolve();#relayed=null;constructor({from,
-last},onChange,pageOptions){this.cursor=from??START;this.#last=last;this.#onChange=onChange;this.#pageOptions=pageOptions}get start(){return this.cursor===START?
-{last:this.#last}:{from:this.cursor}}begin(replaying){this.unrecorded=!replaying;if(!replaying)return;const{stream_id:start,oldest,earlier}=replaying;const skips=this.
-cursor!==START&&start!==void 0&&start!==this.cursor;if(skips)this.update({lost:true});if(this.#until===void 0)this.update({trimmed:Boolean(oldest),earlier:Boolean(
-earlier)});this.#until??=start??START;if(start&&epochOf(start)!==epochOf(this.cursor))this.cursor=start}advance(message){const{type,state,reason,stream_id:cursor=START}=message;
-if(state==="unrecorded"&&!this.unrecorded)this.#relayed=new Set;if(state==="replaying"||state==="unrecorded"){this.unrecorded=state==="unrecorded";this.update({
-unavailable:this.unrecorded})}if(reason==="transcript_lost")this.update({lost:true});if(type==="status")return false;const key=`${message.generation} ${message.
-message_id}`;if(this.unrecorded){if(this.#relayed&&this.#relayed.size<MAX_RELAYED)this.#relayed.add(key);return hasContent(message)}if(type==="loss")this.#relayed=
-null;if(epochOf(cursor)===epochOf(this.cursor)&&!isAfter(cursor,this.cursor))return false;this.cursor=cursor;return hasContent(message)&&!this.#relayed?.has(key)}earlier(count){
-const reading=this.#paging.then(()=>this.#readEarlier(count));this.#paging=reading.catch(()=>{});return reading}async#readEarlier(count){let found=[];let until=this.#until??
-START;const changes={earlier:this.state.earlier};while(changes.earlier&&found.length<count){const page=await readPage(this.#pageOptions([`until=${until}`,`last=${count-
-found.length}`]));const{stream_id:start,epoch,oldest,earlier}=page.find(({state})=>state==="replaying")??{};if(epoch!==epochOf(until)||page.some(({reason})=>reason===
-"transcript_lost"))changes.lost=true;else if(!start)throw new Error("the node that has the session is too old to send a part of its history");if(oldest)changes.
-trimmed=true;changes.earlier=Boolean(earlier)&&isAfter(until,start??until);found=[...page.filter(m=>hasContent(m)&&!isAfter(m.stream_id??START,until)),...found];
-until=start??until}if(this.state.earlier)this.#until=until;this.update(changes);return found}update(changes){const state={...this.state,...changes};if(JSON.stringify(
-state)===JSON.stringify(this.state))return;this.state=state;this.#onChange()}};async function readPage(options){const page=[];const atSite={[AT_SITE]:{expendable:false,
-onlyClosing:false,onData(){}}};const onRetry=cause=>{throw cause};const session=new Session({...options,...atSite,onRetry});await session.run(message=>{if(message.
-type==="error")throw closeOrLoss(message);if(message.state==="replay_complete")session.close();else page.push(message)});return page}var StandIn=class _StandIn{static#active=new Set;#opening;#openingLeft=OPENING.
+this.#queueMessage(message)}#queueMessage(message){const concernsJobs=message.type==="job"||message.state==="replaying"||endedJob(message);if(this.#live&&concernsJobs)
+queueTask(()=>this.#updateJobs(message));if(message.type==="job"||!this.#history.advance(message))return;if(message.type==="command"&&message.message_id?.startsWith(
+this.#idPrefix))return;const content=contentOf(message);const delivered={...message,stream_id:this.#history.cursor};const fromBackend=message.type==="event"&&!isAppended(
+message);queueTask(()=>{if(!(fromBackend&&this.#standIn?.absorbsReceived(content)))this.#dispatchMessage(content,delivered)})}#updateJobs(message){const ended=endedJob(
+message);const id=ended??message.job_id;const job=this.#jobs.get(id??"");if(ended)this.#jobs.delete(ended);if(id===void 0){for(const each of this.#jobs.values())
+each[UPDATE](message)}else if(job){job[UPDATE](message)}else if(!ended&&this.#readyState===this.OPEN){const added=new LiveJob(message,()=>this.#session.cancel(id));
+this.#jobs.set(id,added);this.dispatchEvent(Object.assign(new Event("job"),{job:added}))}}#dispatchMessage(content,message={type:"event"}){if(this.#readyState===
+this.OPEN)this.dispatchEvent(this.#event(content,message))}#event(content,message){let data=typeof content==="string"?content:content.buffer;if(typeof data!=="s\
+tring"&&this.#binaryType==="blob")data=new Blob([data]);const fields={data,origin:this.#url.origin,lastEventId:isAppended(message)&&message.message_id||""};const event=messageEvent(
+message.type==="event"?"message":"sent",fields);return Object.assign(event,{cursor:message.stream_id??START})}#disconnected(cause){const code=cause instanceof CloseError?
+cause.code:0;if(code>=3e3&&code===this.#closing?.code)throw cause;if(this.#persists&&this.#history.unrecorded&&!this.#backlog)throw new LossError(cause.message);
+const mayBeRefusal=this.#outage&&(code===1006||cause instanceof NoNodeError);this.#online=false;this.#standIn?.disconnected();this.#checkPatience(cause);if(mayBeRefusal)
+this.#probe?.handshakeFailed();else this.#probe?.reset();for(const start of this.#successors.splice(0))start();this.#continueClosing()}#checkPatience(cause){const reachedSite=cause instanceof
+CloseError?cause.code===1012||cause.code===1013:cause instanceof NoNodeError&&!this.#backlog;const rejection=this.#rejection??(reachedSite?cause:null);this.#rejection=
+null;if(this.#backlog){if(cause instanceof NoNodeError&&!this.#connectedAt)throw cause;if(!rejection&&!this.#persists){throw new NoSessionError(`could not conne\
+ct (${cause.message}). If the site is up, ${NEEDS_REPLAY}`)}this.#startOver()}const now=Date.now();this.#outage??={since:now,last:now,attempts:0};const outage=this.#outage;
+outage.attempts=now-outage.last>SLEEP_MS?1:outage.attempts+1;outage.last=now;outage.rejectedSince=rejection?outage.rejectedSince??now:void 0;const expired=now-(outage.
+rejectedSince??now)>=PATIENCE_MS.rejections||now-outage.since>=PATIENCE_MS.failures;if(expired&&!this.#persists&&(this.#backlog||outage.attempts>=MIN_ATTEMPTS)){
+throw new Error(`gave up after ${Math.round((now-outage.since)/1e3)} s: ${(rejection??cause).message}`)}}get#persists(){return this.#reconnects&&!this.#closing}#startOver(){
+this.#backlog=[];this.#session.rewind()}#mayReopen(error){if(!(error instanceof CloseError))return error instanceof LossError||error instanceof GapError;const{code}=error;
+if(code===1e3)return!this.#history.unrecorded||Date.now()-this.#connectedAt>=HEALTHY_AFTER_MS;return code===CONNECTION_LOST||code<3e3&&code!==1008&&code!==1009}#reopen(){
+if(!this.#backlog&&Date.now()-this.#connectedAt>=HEALTHY_AFTER_MS)this.#shortConnections=0;this.#online=false;this.#standIn?.disconnected();this.#startOver();const limit=Math.
+min(DEFAULTS.minBackoffMs*2**this.#shortConnections++,SITE_OPTIONS.maxBackoffMs);this.#reopenTimer=setTimeout(this.#run,limit*(1-Math.random()/2))}#onUnload=({type})=>{
+this.#mayUnload=true;if(this.#online&&!this.#site.onlyClosing)this.#socket?.send(JSON.stringify({type:"leaving",message_id:type}))};#sendClose(){const{code=1e3,
+reason=""}=this.#closing??{};this.#socket?.close(code===1005?1e3:code,reason)}#leave(outcome){if(this.#ended)return;this.#sendClose();this.#end(outcome)}#fail(error){
+if(this.#ended)return;if(this.#persists&&this.#mayReopen(error))return this.#reopen();const fallsBack=this.#hasFallback&&this.#backlog&&error instanceof NoSessionError;
+if(fallsBack||this.#site.onlyClosing)return this.#end(error);if(!(error instanceof CloseError))return this.#end(this.#log(error));if(this.#backlog?.some(hasContent))
+this.#queueOpen(this.#backlog,"");this.#end({code:error.code,reason:error.reason,wasClean:true})}#end(outcome){this.#ended=true;clearTimeout(this.#reopenTimer);
+this.#session.close();_ResumingWebSocket.#closedOffline.delete(this);for(const start of this.#successors.splice(0))setTimeout(start,SUCCESSOR_MS.forwarding);for(const type of UNLOAD_EVENTS)
+globalThis.removeEventListener?.(type,this.#onUnload);this.#queueClose(outcome)}#queueClose(outcome){if(this.#closeQueued)return;this.#closeQueued=true;if(this.#live){
+queueTask(()=>{for(const id of this.#jobs.keys())this.#updateJobs({type:"job",job_id:id,gone:true})})}const closure="wasClean"in outcome?outcome:ABNORMAL_CLOSURE;
+if(!("wasClean"in outcome)){queueTask(()=>{this.#readyState=this.CLOSED;this.dispatchEvent(Object.assign(new Event("error"),{error:outcome,message:outcome.message}))})}
+queueTask(()=>{this.#readyState=this.CLOSED;this.#standIn?.stop();this.dispatchEvent(closeEvent(closure))})}#log(error){const lost=this.#unconfirmed.size>0?`; u\
+nconfirmed messages: ${this.#unconfirmed.size}`:"";console.error(`ResumingWebSocket to ${this.#url.origin}${this.#url.pathname} failed: ${error.message}${lost}`);
+return error}};var HistoryTracker=class{state={earlier:false,trimmed:false,unavailable:false,lost:false};cursor;unrecorded=false;#last;#onChange;#pageOptions;#until;#paging=Promise.
+resolve();#relayed=null;constructor({from,last},onChange,pageOptions){this.cursor=from??START;this.#last=last;this.#onChange=onChange;this.#pageOptions=pageOptions}get start(){
+return this.cursor===START?{last:this.#last}:{from:this.cursor}}begin(replaying){this.unrecorded=!replaying;if(!replaying)return;const{stream_id:start,oldest,earlier}=replaying;
+const skips=this.cursor!==START&&start!==void 0&&start!==this.cursor;if(skips)this.update({lost:true});if(this.#until===void 0)this.update({trimmed:Boolean(oldest),
+earlier:Boolean(earlier)});this.#until??=start??START;if(start&&epochOf(start)!==epochOf(this.cursor))this.cursor=start}advance(message){const{type,state,reason,
+stream_id:cursor=START}=message;if(state==="unrecorded"&&!this.unrecorded)this.#relayed=new Set;if(state==="replaying"||state==="unrecorded"){this.unrecorded=state===
+"unrecorded";this.update({unavailable:this.unrecorded})}if(reason==="transcript_lost")this.update({lost:true});if(type==="status")return false;const key=`${message.
+generation} ${message.message_id}`;if(this.unrecorded){if(this.#relayed&&this.#relayed.size<MAX_RELAYED)this.#relayed.add(key);return hasContent(message)}if(type===
+"loss")this.#relayed=null;if(epochOf(cursor)===epochOf(this.cursor)&&!isAfter(cursor,this.cursor))return false;this.cursor=cursor;return hasContent(message)&&!this.#relayed?.
+has(key)}earlier(count){const reading=this.#paging.then(()=>this.#readEarlier(count));this.#paging=reading.catch(()=>{});return reading}async#readEarlier(count){
+let found=[];let until=this.#until??START;const changes={earlier:this.state.earlier};while(changes.earlier&&found.length<count){const page=await readPage(this.#pageOptions(
+[`until=${until}`,`last=${count-found.length}`]));const{stream_id:start,epoch,oldest,earlier}=page.find(({state})=>state==="replaying")??{};if(epoch!==epochOf(until)||
+page.some(({reason})=>reason==="transcript_lost"))changes.lost=true;else if(!start)throw new Error("the node that has the session is too old to send a part of i\
+ts history");if(oldest)changes.trimmed=true;changes.earlier=Boolean(earlier)&&isAfter(until,start??until);found=[...page.filter(m=>hasContent(m)&&!isAfter(m.stream_id??
+START,until)),...found];until=start??until}if(this.state.earlier)this.#until=until;this.update(changes);return found}update(changes){const state={...this.state,
+...changes};if(JSON.stringify(state)===JSON.stringify(this.state))return;this.state=state;this.#onChange()}};async function readPage(options){const page=[];const atSite={
+[AT_SITE]:{expendable:false,onlyClosing:false,onData(){}}};const onRetry=cause=>{throw cause};const session=new Session({...options,...atSite,onRetry});await session.
+run(message=>{if(message.type==="error")throw closeOrLoss(message);if(message.state==="replay_complete")session.close();else page.push(message)});return page}var StandIn=class _StandIn{static#active=new Set;#opening;#openingLeft=OPENING.
 messages;#deliver;#library;#pingPattern=/$^/;#reconnecting=false;#respondedAt=Date.now();#pingAt=Date.now();#pingWasReal=false;#interval=STAND_IN_MS.firstInterval;#pongsOwed=0;#latePongs=0;#timer;static covers(name){
 return[..._StandIn.#active].some(standIn=>standIn.#library?.name===name)}constructor(handshake,deliver){this.#opening=handshake;this.#deliver=deliver;this.#identify()}stop(){
 _StandIn.#active.delete(this);clearTimeout(this.#timer);for(const type of[...WAKE_EVENTS,"resume"])globalThis.removeEventListener?.(type,this.#checkPing,true);this.#library=
@@ -229,40 +252,42 @@ origin&&pathname.endsWith(SCRIPT_PATH)?pathname.slice(0,-SCRIPT_PATH.length):""}
 return globalThis.CloseEvent?new CloseEvent("close",fields):Object.assign(new Event("close"),fields)}function messageEvent(type,fields){return globalThis.MessageEvent?
 new MessageEvent(type,fields):Object.assign(new Event(type),fields)}function closeOrLoss({type,reason,code=1005,error=""}){if(reason==="backend_closed"&&code!==
 1006)return new CloseError(code,error);return new(type==="loss"?LossError:Error)(error?`${reason}: ${error}`:reason)}function hasContent({type}){return type==="\
-event"||type==="command"}function isAppended({type,generation}){return type==="event"&&generation===void 0}function contentOf({payload}){const text=payload;return/^\s*\{\s*"\$(text|binary)"/.
-test(text)?rawMessage(JSON.parse(text)):text}function outgoing(data){const tag=Object.prototype.toString.call(data);if(tag==="[object Blob]"||tag==="[object Fil\
-e]"){const blob=data;return{size:blob.size,payload:Promise.resolve(blob.arrayBuffer()).then(buffer=>rawPayload(new Uint8Array(buffer)))}}if(tag.endsWith("ArrayB\
-uffer]"))return outgoing(new Uint8Array(data));if(ArrayBuffer.isView(data)){return{size:data.byteLength,payload:rawPayload(new Uint8Array(data.buffer,data.byteOffset,
-data.byteLength))}}const text=String(data).replace(/\p{Surrogate}/gu,"\uFFFD");return{size:byteLength(text),payload:rawPayload(text)}}function parseKeepingPayload(text){
-const name=',"payload":';const start=text.indexOf(name);if(start<0)return JSON.parse(text);const tail=/,"generation":\d+\}$/.exec(text.slice(-40))?.[0]??"}";return{
-...JSON.parse(text.slice(0,start)+tail),payload:text.slice(start+name.length,-tail.length)}}var queuedTasks=[];var taskChannel;function queueTask(task){const{setImmediate}=globalThis;
-if(setImmediate)return setImmediate(task);if(!taskChannel){taskChannel=new MessageChannel;taskChannel.port1.onmessage=()=>queuedTasks.shift()?.()}queuedTasks.push(
-task);taskChannel.port2.postMessage(null)}function browserKey(){const name="aquifer.client_key";try{if(!localStorage.getItem(name))localStorage.setItem(name,randomId());
-return localStorage.getItem(name)}catch{return""}}function siteUrl(address){try{const{href}=new URL(String(address),globalThis.document?.baseURI??globalThis.location?.
-href);const url=new URL(href.replace(/^http/,"ws"));if(/^wss?:$/.test(url.protocol)&&!url.href.includes("#"))return url}catch{}throw new DOMException(`url must \
-be a ws, wss, http or https URL without a fragment, got ${address}`,"SyntaxError")}function protocolList(protocols){const list=typeof protocols==="string"?[protocols]:
-Array.from(protocols,String);if(new Set(list).size<list.length||!list.every(name=>/^[\w!#$%&'*+.^`|~-]+$/.test(name))){throw new DOMException(`protocols must be\
- distinct HTTP tokens, got ${JSON.stringify(list)}`,"SyntaxError")}return list}function socketFactory(options,standard){if(options.createSocket)return options.createSocket;
-const replaced=standard===ResumingWebSocket||standard?.prototype instanceof ResumingWebSocket;const Socket=options.WebSocket??(replaced?NativeWebSocket:standard);
-if(!Socket)throw new TypeError("this runtime has no WebSocket: pass a constructor as the option WebSocket");return(url,protocol)=>new Socket(url,protocol)}function transmit(connection,command){
-command.firstSentOn??=connection;command.relayed=connection.unrecorded===true;connection.socket?.send(command.relayed?command.message.replace('"type":"command"',
-'"type":"relay"'):command.message)}function endpoint(address){const url=new URL(String(address),globalThis.location?.href);if(!/^(ws|http)s?:$/.test(url.protocol))
-throw new TypeError(`url must be a ws, wss, http or https URL, got ${address}`);const href=url.href.replace(/^http/,"ws").replace(/#.*/,"");return new URL(href.
-replace(/^(\w+:\/\/[^/?]+)\/?(?=\?|$)/,"$1/websocket"))}function isAfter(a,b){const[epochA=0n,seqA=0n]=a.split("-").map(BigInt);const[epochB=0n,seqB=0n]=b.split(
-"-").map(BigInt);return epochA>epochB||epochA===epochB&&seqA>seqB}function epochOf(cursor){return cursor.split("-")[0]}function startParameter(cursor,{last,from}){
-if(cursor!==START)return`after=${cursor}`;if(from)return`from=${from}`;return last?`last=${last}`:void 0}function checkStart({after,from,last}){for(const[name,cursor]of Object.
-entries({after,from})){if(!/^\d+-\d+$/.test(cursor??START))throw new TypeError(`${name} must be <integer>-<integer>, got ${cursor}`)}if(last!==void 0)checkCount(
-"last",last);if([after,from,last].filter(Boolean).length>1)throw new TypeError("only one of after, from and last may be set")}function checkNamedOptions(options){
-checkStart(options);for(const name of["last","from","reconnect"]){if(options[name]&&!options.session)throw new TypeError(`${name} needs the option session`)}}function checkCount(name,count){
-if(!Number.isSafeInteger(count)||count<1)throw new RangeError(`${name} must be a positive integer, got ${count}`)}function endsSession(code){return code===1e3||
-code>=4e3&&code<=4999}function isTemporary(status){return status===408||status===429||status>=500}function checkId(name,id){if(typeof id!=="string"||id===""||byteLength(
-id)>MAX_ID_BYTES||/\p{Surrogate}/u.test(id)){throw new TypeError(`${name} must be a well-formed string of 1 to ${MAX_ID_BYTES} bytes, got ${JSON.stringify(id)}`)}}
-function base64url(ascii){return btoa(ascii).replaceAll("+","-").replaceAll("/","_").replaceAll("=","")}function toBase64(bytes){if(bytes.toBase64)return bytes.
-toBase64();let binary="";for(let i=0;i<bytes.length;i+=8192)binary+=Reflect.apply(String.fromCharCode,null,bytes.slice(i,i+8192));return btoa(binary)}function fromBase64(base64){
-const newer=Uint8Array;if(newer.fromBase64)return newer.fromBase64(base64);const binary=atob(base64);const bytes=new Uint8Array(binary.length);for(let i=0;i<bytes.
-length;i++)bytes[i]=binary.charCodeAt(i);return bytes}function byteLength(text){return new TextEncoder().encode(text).length}function randomId(){if(!globalThis.
-crypto?.getRandomValues)throw new TypeError(NEEDS_CRYPTO);return Array.from(crypto.getRandomValues(new Uint8Array(16)),byte=>byte.toString(16).padStart(2,"0")).
-join("")}function randomUuid(){return randomId().replace(/(.{8})(.{4}).(.{3})(.)(.{3})/,(_,a,b,c,d,e)=>`${a}-${b}-4${c}-${"89ab"[Number.parseInt(d,16)%4]}${e}-`)}var EventParser=class{#source;#decoder=new TextDecoder;#line="";#endedInCR=false;#type="";#data="";#id;constructor(source){this.#source=source;this.#id=source.lastEventId}*parse(chunk){
+event"||type==="command"}function isAppended({type,generation}){return type==="event"&&generation===void 0}function endedJob(message){if(message.gone)return message.
+job_id;const{message_id:id=""}=message;return isAppended(message)&&id.startsWith(JOB_PREFIX)?id.slice(JOB_PREFIX.length):void 0}function contentOf({payload}){const text=payload;
+return/^\s*\{\s*"\$(text|binary)"/.test(text)?rawMessage(JSON.parse(text)):text}function outgoing(data){const tag=Object.prototype.toString.call(data);if(tag===
+"[object Blob]"||tag==="[object File]"){const blob=data;return{size:blob.size,payload:Promise.resolve(blob.arrayBuffer()).then(buffer=>rawPayload(new Uint8Array(
+buffer)))}}if(tag.endsWith("ArrayBuffer]"))return outgoing(new Uint8Array(data));if(ArrayBuffer.isView(data)){return{size:data.byteLength,payload:rawPayload(new Uint8Array(
+data.buffer,data.byteOffset,data.byteLength))}}const text=String(data).replace(/\p{Surrogate}/gu,"\uFFFD");return{size:byteLength(text),payload:rawPayload(text)}}
+function parseKeepingPayload(text){const name=',"payload":';const start=text.indexOf(name);if(start<0)return JSON.parse(text);const tail=/,"generation":\d+\}$/.
+exec(text.slice(-40))?.[0]??"}";return{...JSON.parse(text.slice(0,start)+tail),payload:text.slice(start+name.length,-tail.length)}}var queuedTasks=[];var taskChannel;
+function queueTask(task){const{setImmediate}=globalThis;if(setImmediate)return setImmediate(task);if(!taskChannel){taskChannel=new MessageChannel;taskChannel.port1.
+onmessage=()=>queuedTasks.shift()?.()}queuedTasks.push(task);taskChannel.port2.postMessage(null)}function browserKey(){const name="aquifer.client_key";try{if(!localStorage.
+getItem(name))localStorage.setItem(name,randomId());return localStorage.getItem(name)}catch{return""}}function siteUrl(address){try{const{href}=new URL(String(address),
+globalThis.document?.baseURI??globalThis.location?.href);const url=new URL(href.replace(/^http/,"ws"));if(/^wss?:$/.test(url.protocol)&&!url.href.includes("#"))
+return url}catch{}throw new DOMException(`url must be a ws, wss, http or https URL without a fragment, got ${address}`,"SyntaxError")}function protocolList(protocols){
+const list=typeof protocols==="string"?[protocols]:Array.from(protocols,String);if(new Set(list).size<list.length||!list.every(name=>/^[\w!#$%&'*+.^`|~-]+$/.test(
+name))){throw new DOMException(`protocols must be distinct HTTP tokens, got ${JSON.stringify(list)}`,"SyntaxError")}return list}function socketFactory(options,standard){
+if(options.createSocket)return options.createSocket;const replaced=standard===ResumingWebSocket||standard?.prototype instanceof ResumingWebSocket;const Socket=options.
+WebSocket??(replaced?NativeWebSocket:standard);if(!Socket)throw new TypeError("this runtime has no WebSocket: pass a constructor as the option WebSocket");return(url,protocol)=>new Socket(
+url,protocol)}function transmit(connection,command){command.firstSentOn??=connection;command.relayed=connection.unrecorded===true;connection.socket?.send(command.
+relayed?command.message.replace('"type":"command"','"type":"relay"'):command.message)}function endpoint(address){const url=new URL(String(address),globalThis.location?.
+href);if(!/^(ws|http)s?:$/.test(url.protocol))throw new TypeError(`url must be a ws, wss, http or https URL, got ${address}`);const href=url.href.replace(/^http/,
+"ws").replace(/#.*/,"");return new URL(href.replace(/^(\w+:\/\/[^/?]+)\/?(?=\?|$)/,"$1/websocket"))}function isAfter(a,b){const[epochA=0n,seqA=0n]=a.split("-").
+map(BigInt);const[epochB=0n,seqB=0n]=b.split("-").map(BigInt);return epochA>epochB||epochA===epochB&&seqA>seqB}function epochOf(cursor){return cursor.split("-")[0]}
+function startParameter(cursor,{last,from}){if(cursor!==START)return`after=${cursor}`;if(from)return`from=${from}`;return last?`last=${last}`:void 0}function checkStart({
+after,from,last}){for(const[name,cursor]of Object.entries({after,from})){if(!/^\d+-\d+$/.test(cursor??START))throw new TypeError(`${name} must be <integer>-<int\
+eger>, got ${cursor}`)}if(last!==void 0)checkCount("last",last);if([after,from,last].filter(Boolean).length>1)throw new TypeError("only one of after, from and l\
+ast may be set")}function checkNamedOptions(options){checkStart(options);for(const name of["last","from","reconnect","live"]){if(options[name]&&!options.session)
+throw new TypeError(`${name} needs the option session`)}}function checkCount(name,count){if(!Number.isSafeInteger(count)||count<1)throw new RangeError(`${name} \
+must be a positive integer, got ${count}`)}function endsSession(code){return code===1e3||code>=4e3&&code<=4999}function isTemporary(status){return status===408||
+status===429||status>=500}function checkId(name,id){if(typeof id!=="string"||id===""||byteLength(id)>MAX_ID_BYTES||/\p{Surrogate}/u.test(id)){throw new TypeError(
+`${name} must be a well-formed string of 1 to ${MAX_ID_BYTES} bytes, got ${JSON.stringify(id)}`)}}function base64url(ascii){return btoa(ascii).replaceAll("+","-").
+replaceAll("/","_").replaceAll("=","")}function toBase64(bytes){if(bytes.toBase64)return bytes.toBase64();let binary="";for(let i=0;i<bytes.length;i+=8192)binary+=
+Reflect.apply(String.fromCharCode,null,bytes.slice(i,i+8192));return btoa(binary)}function fromBase64(base64){const newer=Uint8Array;if(newer.fromBase64)return newer.
+fromBase64(base64);const binary=atob(base64);const bytes=new Uint8Array(binary.length);for(let i=0;i<bytes.length;i++)bytes[i]=binary.charCodeAt(i);return bytes}
+function byteLength(text){return new TextEncoder().encode(text).length}function randomId(){if(!globalThis.crypto?.getRandomValues)throw new TypeError(NEEDS_CRYPTO);
+return Array.from(crypto.getRandomValues(new Uint8Array(16)),byte=>byte.toString(16).padStart(2,"0")).join("")}function randomUuid(){return randomId().replace(/(.{8})(.{4}).(.{3})(.)(.{3})/,
+(_,a,b,c,d,e)=>`${a}-${b}-4${c}-${"89ab"[Number.parseInt(d,16)%4]}${e}-`)}var EventParser=class{#source;#decoder=new TextDecoder;#line="";#endedInCR=false;#type="";#data="";#id;constructor(source){this.#source=source;this.#id=source.lastEventId}*parse(chunk){
 const text=this.#decoder.decode(chunk,{stream:true});const lines=text.slice(this.#endedInCR&&text.startsWith("\n")?1:0).split(/\r\n?|\n/);if(text)this.#endedInCR=
 text.endsWith("\r");lines[0]=this.#line+lines[0];this.#line=lines.pop()??"";for(const line of lines){if(line){this.#parseField(line);continue}this.#source.lastEventId=
 this.#id;if(this.#data)yield{type:this.#type||"message",data:this.#data.slice(0,-1),lastEventId:this.#id};this.#type="";this.#data=""}}#parseField(line){const[prefix="",

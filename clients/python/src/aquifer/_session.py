@@ -90,6 +90,19 @@ class AsyncSession:
         await asyncio.sleep(0)  # lets the connection work between the sends of a loop
         return message_id
 
+    async def cancel(self, job_id: str) -> None:
+        """Cancel a live job and the groups that it waits for. Its final event confirms that."""
+        if not self._task or self._task.done():
+            raise self._error or SessionError("closed", "cancel needs an open session")
+        self._state.cancel(job_id)
+        self._send_cancellations()
+        await asyncio.sleep(0)
+
+    def _send_cancellations(self) -> None:
+        if self._outbox:
+            for text in self._state.due_cancellations():
+                self._outbox.put_nowait(text)
+
     async def receive(self, timeout: float | None = None) -> Message | None:
         """Return the next message, or None after a normal end. After timeout seconds, raise TimeoutError."""
         if not self._task:
@@ -222,6 +235,7 @@ class AsyncSession:
             raise
         finally:
             self._outbox = None
+            self._state.shown.clear()
             writing.cancel()
 
     async def _handle(self, m: dict[str, Any], outbox: asyncio.Queue[str]) -> None:
@@ -236,6 +250,7 @@ class AsyncSession:
             self._outbox = outbox
             for text in self._state.pending.values():
                 outbox.put_nowait(text)
+        self._send_cancellations()
         if not self._state.pending:
             self._drained.set()
         if message:
@@ -310,6 +325,13 @@ class Session:
     def send(self, data: object, message_id: str | None = None) -> str:
         """Queue a command, and return its ID. A plain backend gets str and bytes as they are, and the rest as JSON."""
         return self._portal.call(self._session.send, data, message_id)
+
+    def cancel(self, job_id: str) -> None:
+        """Cancel a live job and the groups that it waits for. Its final event confirms that.
+
+        The request is sent on each connection that shows the job. After the message cancel_failed, call it again.
+        """
+        self._portal.call(self._session.cancel, job_id)
 
     def receive(self, timeout: float | None = None) -> Message | None:
         """Return the next message, or None after a normal end. After timeout seconds, raise TimeoutError."""

@@ -43,6 +43,8 @@ class SessionOptions(TypedDict, total=False):
     """Replays only this many of the newest messages."""
     inbox: bool
     """The session at /websocket has no backend. It only receives what servers and jobs append."""
+    live: bool
+    """Also yields the messages of the type job, which show the session's live jobs, and allows cancel."""
     headers: Mapping[str, str]
     subprotocols: Sequence[str]
     token: str
@@ -57,9 +59,10 @@ class Message:
 
     data is the str or bytes of a plain backend, and otherwise the decoded JSON. A loss marker has a reason, and means
     that messages may be missing at its position. An appended event is from a server or a job, and not from the backend.
+    A message of the type job or cancel_failed has the node's fields as data, such as job_id, progress, offset and text.
     """
 
-    type: Literal["event", "ack", "command", "loss", "maybe_executed"]
+    type: Literal["event", "ack", "command", "loss", "maybe_executed", "job", "cancel_failed"]
     data: Any = None
     message_id: str = ""
     caused_by: str = ""
@@ -90,6 +93,8 @@ class State:
             self._query |= {"on_loss": "close"} | {name: "true" for name, on in flags.items() if on}
         if options.get("inbox"):
             self._query["backend"] = "none"
+        if options.get("live"):
+            self._query["live"] = "true"
         ours = {
             "X-Aqueduct-Token": options.get("token", "" if self.site else os.environ.get("AQUIFER_TOKEN", "").strip()),
             "X-Aqueduct-Upstream-URL": options.get("upstream"),
@@ -103,6 +108,8 @@ class State:
         self.pending: dict[str, str] = {}  # unrecorded commands by ID, oldest first
         self._own: set[str] = set()  # commands that the node has yet to send back
         self._reported: set[str] = set()
+        self.shown: set[str] = set()  # the live jobs of this connection
+        self._cancelled: dict[str, bool] = {}  # the jobs to cancel, and whether this connection has carried that
 
     def url(self) -> str:
         """Return the next handshake's URL. A site's own query stays as it is."""
@@ -127,6 +134,29 @@ class State:
             self._own.add(message_id)
         return self.pending.setdefault(message_id, text)
 
+    def cancel(self, job_id: str) -> None:
+        """Keep a job's cancellation until the job ends."""
+        _check_id("job_id", job_id)
+        if "live" not in self._query:
+            raise TypeError("cancel needs a session with live=True")
+        self._cancelled[job_id] = False
+
+    def due_cancellations(self) -> list[str]:
+        """Encode the cancellations of the jobs that this connection shows, and count them as sent."""
+        due = [job_id for job_id, sent in self._cancelled.items() if not sent and job_id in self.shown]
+        self._cancelled |= dict.fromkeys(due, True)
+        return [json.dumps({"type": "cancel", "job_id": job_id}) for job_id in due]
+
+    def _track_jobs(self, m: dict[str, Any]) -> None:
+        if m.get("gone") or m.get("message_id", "").startswith("job:"):
+            job_id = m.get("job_id") or m["message_id"].removeprefix("job:")
+            self.shown.discard(job_id)
+            self._cancelled.pop(job_id, None)
+        elif m["type"] == "job" and m["job_id"] not in self.shown:
+            self.shown.add(m["job_id"])
+            if m["job_id"] in self._cancelled:
+                self._cancelled[m["job_id"]] = False
+
     def parse(self, text: str) -> dict[str, Any]:
         """Decode a message of the node. A plain backend's text is cut out of it, so that it stays byte for byte."""
         head, found, rest = text.partition(',"payload":')
@@ -142,6 +172,7 @@ class State:
     def receive(self, m: dict[str, Any]) -> Message | None:
         """Apply a message of the node, and return what the application gets. Raise if the session is over."""
         kind, message_id, reason = m["type"], m.get("message_id", ""), m.get("reason", "")
+        self._track_jobs(m)
         if kind in ("event", "ack", "command", "loss") and _position(m["stream_id"]) > _position(self.cursor):
             if kind == "loss" and self.site and not self.opening:
                 raise _error(m)
@@ -163,7 +194,10 @@ class State:
             if m["stream_id"] not in self._reported:
                 self._reported.add(m["stream_id"])
                 return Message("maybe_executed", message_id=message_id)
-        elif kind == "error" and reason != "server_draining":  # that command stays pending
+        elif kind == "job" or reason == "cancel_failed":
+            return Message("job" if kind == "job" else "cancel_failed", m)
+        # After server_draining, the command stays pending. After not_live, the job has just ended.
+        elif kind == "error" and reason not in ("server_draining", "not_live"):
             raise _error(m)
         return None
 
