@@ -61,6 +61,7 @@ func (n *instance) buildSteps(p *parts, port string) []func(context.Context) err
 		models    = &modelWiring{e, &p.models, &p.storage, &p.pool, n.reloads, &p.jobs, &p.peers}
 		jobs      = &jobWiring{e, &p.jobs, &p.storage, &p.transport, &p.telemetry, &p.limits, &p.pool, &p.models, &p.batches}
 		peers     = &peerWiring{e, &p.peers, &p.storage, &p.transport, &p.telemetry, &p.limits, &p.pool, &p.jobs, n.reloads, &p.sockets, &p.batches}
+		groups    = &groupWiring{env: e, storage: &p.storage, jobs: &p.jobs, peers: &p.peers}
 		control   = &controlPlaneWiring{e, new(controlPlaneParts), &p.storage, &p.transport, &p.telemetry, p.jobs.backlog, port}
 		sockets   = &socketWiring{e, &p.sockets, &p.storage, &p.transport, &p.limits, &p.models, &p.jobs, &p.peers, &p.calls, n.embedded}
 		intake    = &intakeWiring{e, &p.intake, &p.telemetry, &p.storage, &p.transport, &p.limits, &p.jobs, &p.peers}
@@ -85,6 +86,7 @@ func (n *instance) buildSteps(p *parts, port string) []func(context.Context) err
 		// These steps need the queues and the peers.
 		pool.connect, limits.connect, telemetry.connect, models.connect,
 		func(context.Context) error { return e.addBridgesV0130(&p.peers, &p.limits, &p.models) },
+		groups.build,
 		control.build,
 		sockets.build,
 		intake.build,

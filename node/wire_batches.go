@@ -71,7 +71,7 @@ func (w *batchWiring) build(context.Context) error {
 		f.Routes = peerRoute(batches.Path, w.service)
 	}
 	w.register(f)
-	w.gauge("aquifer_delayed_jobs", "Jobs that wait for their execute_after or their order_key. They are not part of the backlog.",
+	w.gauge("aquifer_delayed_jobs", "Jobs that wait for their execute_after, their order_key or a group. They are not part of the backlog.",
 		func() float64 { return float64(w.delayedUserJobs(w.jobs)) })
 	return nil
 }

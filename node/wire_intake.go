@@ -108,6 +108,9 @@ func (w *intakeWiring) newIntake(meter *inbound.Meter) *intake.Intake {
 	if w.jobs.order != nil {
 		c.ReserveOrder = w.jobs.order.Reserve
 	}
+	if w.jobs.groups != nil {
+		c.Groups = w.jobs.groups
+	}
 	c.Check, c.AdmitWeb, c.FindWeb = w.checkRequest, w.storage.gate.AdmitWeb, w.jobs.records.Lookup
 	if w.cfg.Tracing.enabled() {
 		c.Trace = tracing.Capture
@@ -148,7 +151,7 @@ func (w *intakeWiring) checkRequest(ctx context.Context, r *job.Request) error {
 			return err
 		}
 	}
-	if w.transport.schemas == nil {
+	if w.transport.schemas == nil || r.TakesResults() { // the latter has no body yet
 		return nil
 	}
 	return w.transport.schemas.Check(ctx, r)

@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/admission"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/cancellation"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/groups"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/ordering"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/recovery"
@@ -73,6 +74,7 @@ type jobParts struct {
 	targets         *targets.Service
 	scheduler       *agenda.Agenda
 	order           *ordering.Sequencer // nil if the store does not support order keys
+	groups          *groups.Service     // nil if the store does not support groups
 	holds           *handoff.Holds      // nil unless jobs move to other nodes
 
 	runner     *runner.Jobs
@@ -123,6 +125,9 @@ func (p *jobParts) liveProgress(j *job.Job) progress.Live {
 func (p *jobParts) longestWaitReason(j *job.Job, since time.Time) waitreason.Reason {
 	if p.order.MostlyParked(j, since) {
 		return waitreason.Order
+	}
+	if p.groups.MostlyParked(j, since) {
+		return waitreason.Group
 	}
 	if wait, found := p.shares.LatestWait(j); found {
 		now := time.Now()
@@ -294,6 +299,7 @@ func (w *jobWiring) newCompletion() *worker.Ending {
 func (w *jobWiring) jobFinished(s job.Snapshot) {
 	w.watch.Changed(s.Job.ID)
 	w.regionKeys.Ended(s)
+	w.groups.Finished(s.Job)
 	if s.Job.Request.BatchLine != nil {
 		w.batches.service.Finished(s)
 	}
@@ -361,6 +367,11 @@ func (w *jobWiring) recoverWork(ctx context.Context) error {
 	if w.order != nil {
 		if err := w.order.Recover(ctx); err != nil {
 			return fmt.Errorf("recover order keys: %w", err)
+		}
+	}
+	if w.groups != nil {
+		if err := w.groups.Recover(ctx); err != nil {
+			return fmt.Errorf("recover groups: %w", err)
 		}
 	}
 	if found.Delayed > 0 {

@@ -71,6 +71,7 @@ func (r checkedResults) Result(ctx context.Context, key job.Key) (string, error)
 // jobArrived is called for each job, finished or not, that the node has got from another.
 func (w *peerWiring) jobArrived(j *job.Job) {
 	w.operations.Arrived(j)
+	w.jobs.groups.Arrived(j)
 	w.jobs.regionKeys.Stored(j)
 }
 

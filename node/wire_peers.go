@@ -130,6 +130,7 @@ func (w *peerWiring) jobJoined(j *job.Job) {
 func (w *peerWiring) jobsLeft(work []store.Handed) {
 	for _, h := range work {
 		w.jobs.watch.Changed(h.Job.ID)
+		w.jobs.groups.Left(h.Job)
 		if w.jobs.order.Covers(h.Job) {
 			w.jobs.order.Changed(h.Job)
 		}

@@ -21,6 +21,7 @@ const (
 	DeadlineExceeded  ErrorClass = "execution_deadline_exceeded" // the job's deadline passed before it was sent
 	CrashedWorker     ErrorClass = "crashed_worker"              // a crash or a shutdown of the node interrupted the attempt
 	Cancelled         ErrorClass = "cancelled"                   // a client cancelled the job during the attempt
+	GroupUnavailable  ErrorClass = "group_unavailable"           // the results of the group that the job runs after could not be read
 	Internal          ErrorClass = "internal"                    // a bug in the node
 )
 
@@ -28,7 +29,8 @@ const (
 func ErrorClasses() []ErrorClass {
 	return []ErrorClass{
 		ConnectRefused, ConnectTimeout, DNS, TLS, Timeout, ConnReset, ConnClosed, ResponseTruncated,
-		HeaderTooLarge, ProtocolError, BlockedTarget, DeadlineExceeded, CrashedWorker, Cancelled, Internal,
+		HeaderTooLarge, ProtocolError, BlockedTarget, DeadlineExceeded, CrashedWorker, Cancelled,
+		GroupUnavailable, Internal,
 	}
 }
 

@@ -62,15 +62,15 @@ func (f *fields) checkGroups() error {
 	return cmp.Or(CheckGroupName("group", f.group), CheckGroupName("after", f.after))
 }
 
-// GroupsOf returns the user_id, the group and the after of a request that may be invalid. Each is empty if it is absent
+// GroupsOf returns the user_id and the group of a request that may be invalid. Each is empty if it is absent
 // or unreadable.
-func GroupsOf(body []byte) (user, group, after string) {
+func GroupsOf(body []byte) (user, group string) {
 	var f fields
 	_ = eachMember(body, func(name string, v jsontext.Value) error { // the members before an error count
 		_ = f.set(name, v)
 		return nil
 	})
-	return f.userID, f.group, f.after
+	return f.userID, f.group
 }
 
 // appendGroups adds the request's groups to the input of a hash. A job without any has the hash that v0.13.0 gives it.

@@ -19,6 +19,8 @@ const (
 	Table Version = 1
 	// RegionKeys adds the records of other regions' idempotency keys. It has come in the same release.
 	RegionKeys = Table
+	// Groups adds groups of jobs, also in that release.
+	Groups = Table
 
 	// Current is the version of this release.
 	Current = Table

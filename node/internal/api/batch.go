@@ -39,6 +39,8 @@ func (r *batchResult) temporary() bool {
 	return r.HTTPStatus == http.StatusTooManyRequests || r.HTTPStatus >= statusClientClosed
 }
 
+func (r *batchResult) rejected() bool { return r.HTTPStatus >= http.StatusBadRequest }
+
 func (r *batchResult) ownerFailed() bool {
 	return r.HTTPStatus == http.StatusBadGateway || r.HTTPStatus == http.StatusGatewayTimeout
 }
@@ -51,13 +53,19 @@ type batchJob struct {
 	body     []byte
 	keyOwner string // the member that owns the idempotency key, if its scope is shared
 	result   *batchResult
+	index    int // in the batch
+
+	groups       batchGroups
+	after        batchGroup // its name is empty unless the job runs after a group
+	stage        int        // see sortByStage
+	groupChecked bool       // see rejectIncomplete
 }
 
 func (j *batchJob) respond(status int) { *j.result = j.w.result(status) }
 func (j *batchJob) done() bool         { return j.result.HTTPStatus != 0 }
 
 // batch serves POST /jobs/batch. Each job goes to its own tenant's owner and passes the checks of POST /jobs. The jobs of one user are
-// accepted in order.
+// accepted in order, except that a job follows the members of the group that it runs after.
 func (h *handler) batch(w http.ResponseWriter, r *http.Request) int {
 	body := h.buffer()
 	defer h.release(body)
@@ -98,16 +106,21 @@ func (h *handler) readBatch(w http.ResponseWriter, r *http.Request, body *[]byte
 		return nil, nil, err
 	}
 	results = make([]batchResult, len(jobs))
-	single := singleRequest(r)
+	single, groups := singleRequest(r), make(batchGroups)
 	for i, text := range jobs {
 		j := &batchJob{w: &bufferedResponse{header: make(http.Header)}, r: new(*single), body: text, result: &results[i]}
+		j.index = i
 		if i > 0 && results[i-1].temporary() { // that job was not read, and may have the same order key
 			results[i] = results[i-1]
 		} else if err := h.readBatchJob(j); err != nil {
 			j.respond(h.fail(j.w, j.r, err))
 		} else {
 			valid = append(valid, j)
+			groups.add(j, j.Request.UserID, j.Request.Group, j.Request.After)
+			continue
 		}
+		user, group := job.GroupsOf(text)
+		groups.add(j, user, group, "")
 	}
 	return results, valid, nil
 }
@@ -130,7 +143,9 @@ func (h *handler) readBatchJob(j *batchJob) (err error) {
 // submitInOrder submits one user's jobs, a chunk at a time. Once their owner has failed to respond, the remaining jobs are rejected
 // unsent, because each chunk would wait for the same timeout.
 func (h *handler) submitInOrder(r *http.Request, jobs []*batchJob, slots *semaphore.Weighted) {
-	for together := true; len(jobs) > 0; jobs = slices.DeleteFunc(jobs, (*batchJob).done) {
+	sortByStage(jobs)
+	jobs = h.rejectIncomplete(jobs)
+	for together := true; len(jobs) > 0; jobs = h.rejectIncomplete(slices.DeleteFunc(jobs, (*batchJob).done)) {
 		chunk := jobs[:1]
 		if together {
 			chunk = h.firstChunk(r.Context(), jobs)

@@ -30,7 +30,7 @@ func (h *handler) firstChunk(ctx context.Context, jobs []*batchJob) []*batchJob 
 		sameWay := j.keyOwner == jobs[0].keyOwner && passesOn(j) == firstPassesOn && (h.Regions == nil || h.regionFor(ctx, j.Request) == "")
 		original := j.originalIn(jobs).Request
 		mayReplace := j.Request.Ordered() && original != j.Request && original.Payload() != j.Request.Payload() // if the original is invalid
-		if full || !sameWay || mayReplace {
+		if full || !sameWay || mayReplace || j.stage != jobs[0].stage {
 			return jobs[:max(i, 1)]
 		}
 	}

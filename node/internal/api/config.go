@@ -145,6 +145,8 @@ type Config struct {
 	CheckSession func(sitesession.Address) error
 
 	Rules job.Rules
+	// CheckGroups returns a fault while jobs that name a group must be rejected. It may be nil.
+	CheckGroups func() error
 	// CheckConfined returns an error if a user token may not submit a job, because of where it leads. It may be nil.
 	CheckConfined func(*job.Request) error
 	// MaxBodyBytes is the largest body of a request; 0 for no limit.

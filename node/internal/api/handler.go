@@ -78,6 +78,8 @@ func Routes(c Config) []mux.Route {
 		h.aboutJob("POST /jobs/{id}/redrive", h.redrive),
 		h.aboutJob("POST /jobs/{id}/webhook/redrive", h.redeliver),
 		h.forUsers("POST /jobs/{id}/webhook/cancel", mux.UserInHandler, h.withID(h.dropWebhook)),
+		h.forUsers("GET /groups/{name}", mux.UserParam, h.group),
+		h.forUsers("POST /groups/{name}/cancel", mux.UserParam, h.cancelGroup),
 		h.forUsers("GET /results", mux.UserParam, h.result),
 		h.declare("GET /targets", mux.API, h.targets),
 		h.declare("GET /targets/{host}", mux.API, h.target),

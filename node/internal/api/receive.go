@@ -92,7 +92,7 @@ func (h *handler) routeInRegions(
 func (h *handler) receive(w http.ResponseWriter, r *http.Request, body *[]byte) (intake.Submission, error) {
 	s, err := h.submission(w, r, body)
 	if err == nil {
-		err = cmp.Or(checkDelayRoute(r, s.Request), checkOrderRoute(r, s.Request))
+		err = cmp.Or(checkDelayRoute(r, s.Request), checkOrderRoute(r, s.Request), h.checkGroups(r, s.Request))
 	}
 	if err == nil {
 		err = h.stripHop(r, body)

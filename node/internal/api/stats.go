@@ -21,7 +21,7 @@ type Stats struct {
 	FailedAttempts int64 `json:"failed_attempts"` // attempts without a response or with a status of 400 or more
 
 	Backlog         int `json:"backlog"` // unfinished jobs, without delayed jobs
-	Delayed         int `json:"delayed"` // jobs that wait for their execute_after or their order_key
+	Delayed         int `json:"delayed"` // jobs that wait for their execute_after, their order_key or a group
 	InFlight        int `json:"in_flight"`
 	PendingWebhooks int `json:"pending_webhooks"`
 

@@ -27,6 +27,13 @@ func (w *Worker) send(run *jobRun) sink.State {
 		c.Sink, c.KeepBytes, c.KeepWhole = run.sink, int64(w.Policy.ResultMaxBytes), run.Job.HasWebhook()
 		c.Replay = w.replayOf(run)
 	}
+	if run.Job.Request.TakesResults() {
+		done := w.attachResults(run)
+		if done == nil {
+			return run.sink.Settle()
+		}
+		defer done()
+	}
 	feedback := &run.signal
 	if run.member != nil {
 		feedback = new(w.sendWithFailover(run))

@@ -57,6 +57,8 @@ type Config struct {
 	Revoked func(*job.Job) bool
 	// Cancelled reports whether a job must be cancelled, because a cancellation has missed it. It may be nil.
 	Cancelled func(context.Context, job.Snapshot) bool
+	// Groups is required if a job names a group.
+	Groups Groups
 	// Mover reports whether a job gets an attempt beyond its last, because another node can connect. It may be nil.
 	Mover interface {
 		Spares(ctx context.Context, line job.Line, e job.Entry, class job.ErrorClass) bool
@@ -196,6 +198,7 @@ func (w *Worker) beginAndSend(ctx context.Context, run *jobRun, answer *Answer) 
 		defer w.releaseMember(run) // also after a panic
 	}
 	cancelled := w.Cancelled != nil && w.Cancelled(run, run.Snapshot) // first, because it may wait
+	cancelled = cancelled || (run.Job.Request.NamesGroup() && w.Groups.Cancels(run.Job))
 	switch {
 	case run.reason() != "":
 		return w.cancelUnsent(ctx, run, run.reason())

@@ -100,6 +100,8 @@ type Config struct {
 	// ReserveOrder numbers a job that has an order key, and reports whether it must be parked. Its errors are faults. The Intake calls
 	// done once the job is stored or rejected. If ReserveOrder is nil, such jobs are rejected.
 	ReserveOrder func(ctx context.Context, j *job.Job) (parked bool, done func(stored bool), err error)
+	// Groups is nil if the store has no index of groups. Jobs that name one are then rejected.
+	Groups Groups
 	// Record is store.Transitions.Record. Redrive uses it to set State.RedrivenAs where no insert has. It may be nil.
 	Record func(ctx context.Context, id job.ID, next job.State) error
 	// Sync is store.Store.Sync. If it is nil, a power cut may lose what Record has written.
@@ -273,9 +275,12 @@ func (in *Intake) accept(ctx context.Context, s Submission) (Receipt, error) {
 	}
 	ticket.Leave(bulk.Identify)
 	var got Receipt
-	if j.Request.Ordered() {
+	switch {
+	case j.Request.NamesGroup():
+		got, stored, err = in.acceptGrouped(ctx, s, j)
+	case j.Request.Ordered():
 		got, stored, err = in.acceptOrdered(ctx, s, j)
-	} else {
+	default:
 		got, stored, err = in.acceptJob(ctx, s, j)
 	}
 	return got, err

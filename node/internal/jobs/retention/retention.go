@@ -80,6 +80,9 @@ func (s *Sweeper) outlived(h store.Handed) bool {
 	if h.Job.IsRecord() || h.Job.Request.BatchLine != nil { // a batch has its own retention
 		return false
 	}
+	if h.Job.Request.Group != "" { // a job after its group may have extended its retention
+		return false
+	}
 	ttl := s.CompletedTTL
 	if h.State.Status == job.Failed || h.Webhook.State.Owable() {
 		ttl = s.FailedTTL

@@ -22,16 +22,20 @@ type Receipt struct {
 const cancelledKeyWarning = "the job with this idempotent_key was cancelled and will not run; " +
 	"redrive it or use a new key"
 
+const cancelledGroupWarning = "the job was cancelled at once, because its group was cancelled within the last hour"
+
 const jobGoneWarning = "the job with this idempotent_key has run, and the node has deleted it and its result for room"
 
 // ReceiptOf returns the JSON form of a receipt.
 func ReceiptOf(got intake.Receipt) Receipt {
 	var warnings []string
-	if got.Cancelled {
-		warnings = []string{cancelledKeyWarning}
-	}
-	if got.JobGone {
+	switch {
+	case got.JobGone:
 		warnings = []string{jobGoneWarning}
+	case got.Cancelled && got.Duplicate:
+		warnings = []string{cancelledKeyWarning}
+	case got.Cancelled:
+		warnings = []string{cancelledGroupWarning}
 	}
 	v := Receipt{
 		JobID: got.ID.String(), Status: got.Status, Duplicate: got.Duplicate, PayloadMismatch: got.PayloadMismatch,

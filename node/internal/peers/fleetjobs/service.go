@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/provider/contentcoding"
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/groups"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/resultbody"
@@ -97,6 +98,9 @@ type Deps struct {
 	Delivery delivery.Source
 	// Live returns the state in memory of an unfinished job. If it is nil, jobs are shown without their progress.
 	Live func(j *job.Job) progress.Live
+
+	// Groups is nil if the store has no index of groups.
+	Groups *groups.Service
 
 	// Operations stores the changes that miss a node. It may be nil. AllHaveOperations, which it requires, reports
 	// whether every node that responds can do that.

@@ -15,6 +15,7 @@ import (
 type reservations struct {
 	keys   map[job.KeyHash]bool
 	orders map[job.OrderHash]bool
+	groups map[job.GroupHash]bool
 }
 
 func decode(page []store.Pair) ([]store.Handed, error) {
@@ -30,7 +31,9 @@ func decode(page []store.Pair) ([]store.Handed, error) {
 // reserve adds the keys of a page. Peers then ask this node about them.
 func (h *Heir) reserve(ctx context.Context, page []store.Pair) error {
 	work, err := decode(page)
-	h.reserved.CompareAndSwap(nil, &reservations{make(map[job.KeyHash]bool), make(map[job.OrderHash]bool)})
+	h.reserved.CompareAndSwap(nil, &reservations{
+		make(map[job.KeyHash]bool), make(map[job.OrderHash]bool), make(map[job.GroupHash]bool),
+	})
 	r := h.reserved.Load()
 	for _, w := range work {
 		if w.Snapshot().KeyHold(time.Now().UnixMilli()) != job.KeyFree {
@@ -38,6 +41,9 @@ func (h *Heir) reserve(ctx context.Context, page []store.Pair) error {
 		}
 		if w.Job.Request.Ordered() && !w.State.Phase().Ended() {
 			r.orders[w.Job.Request.OrderHash()] = true
+		}
+		if q := &w.Job.Request; q.Group != "" {
+			r.groups[job.HashGroup(q.UserID, q.Group)] = true
 		}
 	}
 	if h.Cluster != nil {
@@ -56,6 +62,15 @@ func (h *Heir) HoldsKey(key job.Key) bool {
 func (h *Heir) HoldsOrder(key job.OrderHash) bool {
 	r := h.reserved.Load()
 	return r != nil && r.orders[key]
+}
+
+// HoldsGroup reports whether a held job is a member of a group. h may be nil.
+func (h *Heir) HoldsGroup(group job.GroupHash) bool {
+	if h == nil {
+		return false
+	}
+	r := h.reserved.Load()
+	return r != nil && r.groups[group]
 }
 
 // CheckRequest returns a fault if a new job would repeat or overtake a held one. h may be nil.

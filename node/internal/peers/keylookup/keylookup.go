@@ -307,6 +307,12 @@ func (s *Service) NonHolders(key job.Key) func(id string) bool {
 	}
 }
 
+// CanHold reports whether a present or former member may have jobs of a tenant, given as job.Key.Tenant.
+func (s *Service) CanHold(id string, of uint64) bool {
+	p := s.find(id)
+	return p == nil || p.canHold(tenant(of))
+}
+
 // Announce adds the tenants of the given jobs to the node's summary, and sends the new ones to the peers. The node must call it
 // before it stores jobs from a handoff or from their copies. A peer that misses the announcement catches up with its next probe.
 func (s *Service) Announce(ctx context.Context, jobs []store.Handed) {
