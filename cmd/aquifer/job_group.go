@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 )
@@ -45,6 +46,9 @@ func (c *groupCommand) request(node *client.Client, user string) (response any, 
 	g, err := node.Group(context.Background(), user, string(c.Name))
 	line = fmt.Sprintf("%s, %d queued, %d completed, %d failed",
 		plural(g.Total, "member"), g.Queued, g.Completed, g.Failed)
+	if len(g.Skipped) > 0 {
+		line += "; no response from " + strings.Join(g.Skipped, ", ")
+	}
 	return g, line, err
 }
 

@@ -33,10 +33,9 @@ func (g *orderGaps) add(line int, s client.Submission) {
 // addText is add for the text of an invalid line.
 func (g *orderGaps) addText(line int, text []byte, o fileOverrides) {
 	if draft, err := job.Parse(o.withUser(text), job.Hints{}); err == nil {
-		_, group, after := job.GroupsOf(text)
-		s := client.Submission{UserID: draft.UserID(), OrderKey: draft.OrderKey(), Group: group, After: after}
-		o.apply(&s)
-		g.add(line, s)
+		_, group := job.GroupsOf(text)
+		orderKey := cmp.Or(draft.OrderKey(), o.orderKey)
+		g.add(line, client.Submission{UserID: draft.UserID(), OrderKey: orderKey, Group: cmp.Or(group, o.group)})
 		return
 	}
 	for _, orderKey := range fieldValues(orderKeyMember, text) {

@@ -14,6 +14,8 @@ type GroupCounts struct {
 	Queued    int    `json:"queued"`
 	Completed int    `json:"completed"`
 	Failed    int    `json:"failed"`
+	// Skipped names the nodes and regions that do not respond, and are not known to have members.
+	Skipped []string `json:"skipped,omitempty"`
 }
 
 func (g *GroupCounts) valid() bool { return g.Group != "" }

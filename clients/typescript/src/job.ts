@@ -223,6 +223,8 @@ export interface GroupCounts {
   queued: number;
   completed: number;
   failed: number;
+  /** The nodes and regions that do not respond, and are not known to have members. */
+  skipped?: string[];
 }
 
 export interface GroupCancellation {
@@ -232,7 +234,9 @@ export interface GroupCancellation {
 }
 
 /** The body that the target of a job with `after` gets, if the job is a POST without a body of its own. */
-export interface GroupResults extends Omit<GroupCounts, "queued"> {
+export interface GroupResults extends Omit<GroupCounts, "queued" | "skipped"> {
+  /** The members that were deleted or lost while the job waited. They count as failed, and `jobs` lacks them. */
+  missing?: number;
   /** In the order of acceptance. */
   jobs: MemberResult[];
 }

@@ -82,7 +82,7 @@ func TestOpenAPIDescribesEveryField(t *testing.T) {
 		"Error": {errorBody{}, alreadyFinished{}, notDirectBody{}, regionUnknown{}}, "SDKError": {sdkerror.Body{}},
 		"Receipt": {fleetjobs.Receipt{}}, "BatchResult": {batchResult{}}, "RedrivePage": {redrivePage{}}, "Redelivery": {webhookChange{}},
 		"RedeliveryPage": {redeliveryPage{}}, "DeletedJob": {deletedJob{}}, "UserDeletion": {client.UserDeletion{}},
-		"GroupCounts": {client.GroupCounts{}}, "GroupCancellation": {client.GroupCancellation{}},
+		"GroupCounts": {fleetjobs.GroupView{}}, "GroupCancellation": {fleetjobs.GroupCancellation{}},
 		"MemberResult":  {job.Report{}},
 		"OperationPage": {operationPage{}}, "Withdrawal": {client.Withdrawal{}},
 		"Job": {fleetjobs.Detail{}}, "JobPage": {fleetjobs.Page{}}, "CancelPage": {cancelPage{}}, "TargetList": {targetList{}, targetReport{}}, "Limits": {limits{}},

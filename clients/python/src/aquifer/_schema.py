@@ -179,6 +179,7 @@ class GroupCounts(TypedDict):
     queued: int
     completed: int
     failed: int
+    skipped: NotRequired[list[str]]  # nodes and regions that do not respond, and are not known to have members
 
 
 class GroupCancellation(TypedDict):

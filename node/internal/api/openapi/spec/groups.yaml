@@ -5,7 +5,7 @@ paths:
       operationId: getGroup
       tags: [jobs]
       summary: Count the members of a group
-      description: It covers all regions, and gets 503 while a node or a region that may have members is absent.
+      description: It covers all regions, and gets 503 while a node or a region with members is absent.
       parameters:
         - {$ref: "#/components/parameters/GroupName"}
         - {$ref: "#/components/parameters/GroupUser"}
@@ -89,6 +89,10 @@ components:
         queued: {type: integer, description: The members that wait or run.}
         completed: {type: integer}
         failed: {type: integer, description: Includes the cancelled members.}
+        skipped:
+          type: array
+          description: The nodes and regions that do not respond, and are not known to have members.
+          items: {type: string}
     GroupCancellation:
       type: object
       required: [group, cancelled]
@@ -105,6 +109,9 @@ components:
         total: {type: integer}
         completed: {type: integer}
         failed: {type: integer}
+        missing:
+          type: integer
+          description: The members that were deleted or lost while the job waited. They count as failed, and `jobs` lacks them.
         jobs:
           type: array
           description: The members, in the order of acceptance.

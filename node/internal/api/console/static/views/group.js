@@ -2,7 +2,7 @@
 
 import { openDialog } from "../actions.js";
 import { get, postPage } from "../api.js";
-import { code, facts, notice, tiles } from "../components.js";
+import { code, facts, missingNodes, notice, tiles } from "../components.js";
 import { h } from "../dom.js";
 import { count, plural } from "../format.js";
 
@@ -19,11 +19,11 @@ export async function loadGroup({ group, user_id }) {
 
 export function groupCounts(counts) {
   if (counts.error) return notice("warn", "The group cannot be counted:", `${counts.error.message}.`);
-  return tiles(
+  return [missingNodes(counts.skipped), tiles(
     ["Members", count(counts.total), "of the group, in all regions"],
     ["Unfinished", count(counts.queued), "waiting or running"],
     ["Completed", count(counts.completed)],
-    ["Failed", count(counts.failed), "or cancelled"]);
+    ["Failed", count(counts.failed), "or cancelled"])];
 }
 
 export function cancelGroupButton({ group, user_id }) {
