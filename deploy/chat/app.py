@@ -1,54 +1,80 @@
 #!/usr/bin/env python3
-"""A chat whose slow tool runs as a job. It has no WebSocket server and no database. See docs/guides/chat.md."""
+"""A research assistant without a WebSocket server, a worker or a database. See docs/guides/chat.md."""
 
 import hashlib
 import json
 import os
+import random
 import secrets
 import sys
 import threading
 import time
 import urllib.error
 import urllib.request
+from collections.abc import Iterator
+from contextlib import suppress
 from http.cookies import SimpleCookie
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from urllib.parse import quote, urlencode
+from typing import Any
+from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
 NODE = os.environ.get("AQUIFER_SERVER", "http://localhost:8080")
 TOKEN = os.environ.get("AQUIFER_TOKEN")
 PORT = int(os.environ.get("PORT", "3000"))
 TOOL_PORT = int(os.environ.get("TOOL_PORT", "3001"))  # visitors cannot reach it through the route
-TOOL_SECONDS = float(os.environ.get("TOOL_SECONDS", "10"))
-MAX_BODY = 16 << 10
+TOOL_URL = os.environ.get("TOOL_URL", f"http://127.0.0.1:{TOOL_PORT}")  # where the nodes reach that port
+SEARCH_SECONDS = float(os.environ.get("SEARCH_SECONDS", "3"))
+WORD_SECONDS = float(os.environ.get("WORD_SECONDS", "0.25"))
+SEARCHES = 30
+MAX_BODY = 2 << 10  # a question must fit into the answer's URL
 
 
-def post(path: str, body: object) -> None:
+def post(path: str, body: object) -> Any:
     headers = {"Authorization": "Bearer " + TOKEN} if TOKEN else {}
-    urllib.request.urlopen(urllib.request.Request(NODE + path, json.dumps(body).encode(), headers), timeout=10).close()
+    request = urllib.request.Request(NODE + path, json.dumps(body).encode(), headers)
+    with urllib.request.urlopen(request, timeout=10) as response:
+        return json.load(response)
 
 
-def ask(user: str, chat: str, question_id: str, text: str) -> None:
-    """Shows the question in the chat, and starts the tool. Both steps are safe to repeat."""
+def ask(user: str, chat: str, question_id: str, text: str) -> bool:
+    """Shows the question in the chat, and submits its searches and its answer. Both steps are safe to repeat."""
     session = urlencode({"route": "chat", "user_id": user, "session_id": chat})
     post("/websocket/messages?" + session, {"message_id": question_id, "payload": {"question": text}})
-    job = {
-        "user_id": user,
-        "idempotent_key": question_id,
-        "method": "POST",
-        "url": f"http://127.0.0.1:{TOOL_PORT}/",
-        "body": text,
-        "webhook_url": f"session:{quote(chat, safe='')}?route=chat",
-    }
-    post("/jobs", job)
+
+    def job(name: str, path: str, **fields: object) -> dict[str, object]:
+        key = f"{question_id}:{name}"
+        return {"user_id": user, "idempotent_key": key, "method": "POST", "url": TOOL_URL + path, **fields}
+
+    searches = [job(str(i), f"/search?source={i}", body=text, group=question_id) for i in range(SEARCHES)]
+    answer = job(
+        "answer",
+        "/answer?" + urlencode({"question": text}),  # a job without a body gets the results as its body
+        after=question_id,
+        stream_response=True,
+        webhook_url=f"session:{quote(chat, safe='')}?route=chat",
+    )
+    outcome = post("/jobs/batch", {"jobs": [*searches, answer]})["results"][-1]  # rejected if a search was
+    if outcome["http_status"] >= 300:
+        print("question not accepted:", outcome, file=sys.stderr)
+    return outcome["http_status"] < 300
+
+
+def search(source: str, question: str) -> str:
+    """Put your own search in its place."""
+    time.sleep(random.uniform(0.5, 1.5) * SEARCH_SECONDS)
+    return f"Source {source} knows {len(question.split())} of your words."
+
+
+def model(question: str, findings: list[str]) -> Iterator[str]:
+    """Put a streaming call of your model in its place."""
+    for word in f"I have read {len(findings)} sources on “{question}”. {' '.join(findings[:5])}".split():
+        time.sleep(WORD_SECONDS)
+        yield word + " "
 
 
 class Handler(BaseHTTPRequestHandler):
     timeout = 10
-
-    def body(self) -> bytes:
-        length = self.headers.get("Content-Length", "")
-        return self.rfile.read(int(length)) if length.isdecimal() and int(length) <= MAX_BODY else b""
 
     def respond(self, status: int, body: bytes = b"", content_type: str = "text/plain", cookie: str = "") -> None:
         self.send_response(status)
@@ -62,6 +88,10 @@ class Handler(BaseHTTPRequestHandler):
 
 
 class Site(Handler):
+    def body(self) -> bytes:
+        length = self.headers.get("Content-Length", "")
+        return self.rfile.read(int(length)) if length.isdecimal() and int(length) <= MAX_BODY else b""
+
     def user(self) -> str:
         """Each browser is one user here. Put your own login in its place."""
         cookie = SimpleCookie(self.headers.get("Cookie", "")).get("chat_login")
@@ -84,23 +114,54 @@ class Site(Handler):
             return 401
         try:
             form = json.loads(self.body())
-            ask(self.user(), str(form["chat"]), str(form["id"]), str(form["text"]))
+            accepted = ask(self.user(), str(form["chat"]), str(form["id"]), str(form["text"]))
         except (ValueError, KeyError, TypeError):
             return 400
         except OSError as error:
             refused = isinstance(error, urllib.error.HTTPError)
             print("question not accepted:", error, error.read().decode() if refused else "", file=sys.stderr)
             return 400 if refused and error.code in (400, 413) else 503
-        return 202
+        return 202 if accepted else 503
 
 
-class Tool(Handler):
+class Tools(Handler):
+    protocol_version = "HTTP/1.1"
+
     def do_POST(self) -> None:
-        text = self.body().decode(errors="replace")
-        time.sleep(TOOL_SECONDS)
-        self.respond(200, f"Your question has {len(text.split())} words.".encode())
+        url = urlsplit(self.path)
+        params = dict(parse_qsl(url.query))
+        with suppress(ConnectionError):  # the node hangs up after Stop
+            if url.path == "/answer":
+                self.answer(params.get("question", ""), json.loads(self.body()))
+            else:
+                self.respond(200, search(params["source"], self.body().decode()).encode())
+
+    def answer(self, question: str, results: dict[str, Any]) -> None:
+        """Turns the results of the searches into the model's words."""
+        findings = [job["body"] for job in results["jobs"] if job.get("response_status") == 200]
+        self.send_response(200)
+        self.send_header("Content-Type", "text/plain; charset=utf-8")
+        self.send_header("Transfer-Encoding", "chunked")
+        self.end_headers()
+        for words in model(question, findings):
+            self.wfile.write(b"%x\r\n%s\r\n" % (len(words.encode()), words.encode()))
+        self.wfile.write(b"0\r\n\r\n")
+
+    def body(self) -> bytes:
+        """The node sends the results in chunks, which http.server does not decode."""
+        if not self.headers["Transfer-Encoding"]:
+            return self.rfile.read(int(self.headers["Content-Length"] or 0))
+        chunks = []
+        while size := int(self.rfile.readline(), 16):
+            chunks.append(self.rfile.read(size + 2)[:-2])
+        self.rfile.readline()
+        return b"".join(chunks)
+
+
+class Server(ThreadingHTTPServer):
+    request_queue_size = 128  # the searches connect together
 
 
 if __name__ == "__main__":
-    threading.Thread(target=ThreadingHTTPServer(("127.0.0.1", TOOL_PORT), Tool).serve_forever, daemon=True).start()
-    ThreadingHTTPServer(("127.0.0.1", PORT), Site).serve_forever()
+    threading.Thread(target=Server(("127.0.0.1", TOOL_PORT), Tools).serve_forever, daemon=True).start()
+    Server(("127.0.0.1", PORT), Site).serve_forever()

@@ -10,4 +10,4 @@ routes:
     session_path: /ws
     session_backend: none
 upstreams:
-  127.0.0.1:3001: {rps: 10, max_concurrent: 10, timeout: 10m}   # the tool
+  127.0.0.1:3001: {rps: 50, max_concurrent: 10, timeout: 10m}   # the searches and the model
