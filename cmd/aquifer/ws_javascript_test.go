@@ -47,6 +47,7 @@ func TestJavaScriptClientSurvivesRestartsInChromium(t *testing.T) {
 	}
 	site, pages := serveJSPage(t)
 	w := newWSWorld(t, "AQUIFER_WS_ALLOWED_ORIGINS="+site)
+	w.credentials = http.Header{"Origin": {site}}
 	u := w.newUser()
 	startChromium(t, site)
 	var page *websocket.Conn

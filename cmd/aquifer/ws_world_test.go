@@ -22,6 +22,9 @@ const wsPatience = 2 * time.Minute
 
 // wsWorld is a node process between clients and the sink's echo backend, with a faulty link on each side.
 type wsWorld struct {
+	// credentials are those of the users' sockets. A replay with others would take over the session.
+	credentials http.Header
+
 	t                       *testing.T
 	node                    *restartableNode
 	nodeAddr                string
@@ -270,6 +273,7 @@ func (w *wsWorld) replay(session string) (lines []string) {
 	defer cancel()
 	conn, _, err := websocket.Dial(ctx, "ws://"+w.nodeAddr+"/websocket?session_id="+session, &websocket.DialOptions{
 		Subprotocols: []string{protocol.Subprotocol}, HTTPClient: &http.Client{Transport: &http.Transport{}},
+		HTTPHeader: w.credentials,
 	})
 	if err != nil {
 		w.t.Fatal(err)
