@@ -18,6 +18,7 @@ paths:
         - {name: backend, in: query, description: "Makes the session an inbox, which only servers and jobs write to.", schema: {type: string, enum: [none]}}
         - {name: on_store_failure, in: query, description: Accepts an unrecorded session while the store is unavailable., schema: {type: string, enum: [relay]}}
         - {name: on_gap, in: query, description: Reports a replay gap on the socket instead of with 409., schema: {type: string, enum: [message]}}
+        - {name: live, in: query, description: "Shows the session's live jobs, and allows the message `cancel`.", schema: {type: string, enum: ["true"]}}
         - {name: heartbeat, in: query, description: Asks for a heartbeat every 5 s., schema: {type: string, enum: ["true"]}}
         - {name: parts, in: query, description: Asks for long messages in parts., schema: {type: string, enum: ["true"]}}
         - {name: Sec-WebSocket-Protocol, in: header, required: true, schema: {type: string}, example: aqueduct.v1}
