@@ -127,5 +127,7 @@ func (w *socketWiring) addLiveRegistry(server *websocket.Server) {
 // newLiveReader returns the part through which sockets read and cancel live jobs.
 func (w *socketWiring) newLiveReader() *livejobs.Reader {
 	textBytes := min(max(w.cfg.WebSocket.MaxMessageBytes/maxEscapeBytes, minTextBytes), maxTextBytes)
-	return livejobs.NewReader(auth.Grant(w.embedded, mux.API), int(textBytes))
+	r := livejobs.NewReader(auth.Grant(w.embedded, mux.API), int(textBytes))
+	w.register(feature{Name: "live reader", Configure: func(*api.Config) { r.Groups = w.jobs.groups }}) // built later
+	return r
 }

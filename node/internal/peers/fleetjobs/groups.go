@@ -2,7 +2,6 @@ package fleetjobs
 
 import (
 	"context"
-	"iter"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/groups"
@@ -36,30 +35,11 @@ func (s *Service) Group(ctx context.Context, user, name string) (v GroupView, er
 	return v, err
 }
 
-// WatchGroup yields the counts of a group, and then their changes, until ctx ends. It yields none while a node that may
-// have members is absent.
-func (s *Service) WatchGroup(ctx context.Context, user, name string) iter.Seq[job.GroupCounts] {
-	if s.cfg.Groups == nil {
-		return func(func(job.GroupCounts) bool) {}
-	}
-	return s.cfg.Groups.Watch(ctx, groups.RefOf(user, name))
-}
-
 // CancelGroup cancels the jobs after a group, through all later stages, and then its members.
 func (s *Service) CancelGroup(ctx context.Context, user, name string) (GroupCancellation, error) {
-	return s.cancelGroup(ctx, user, name, groups.Members)
-}
-
-// CancelStages is CancelGroup, and also cancels the groups that the members wait for, through all earlier stages.
-func (s *Service) CancelStages(ctx context.Context, user, name string) error {
-	_, err := s.cancelGroup(ctx, user, name, groups.EarlierStages)
-	return err
-}
-
-func (s *Service) cancelGroup(ctx context.Context, user, name string, reach groups.Reach) (GroupCancellation, error) {
 	if s.cfg.Groups == nil {
 		return GroupCancellation{}, errNoGroups
 	}
-	n, err := s.cfg.Groups.CancelGroup(ctx, groups.RefOf(user, name), reach)
+	n, err := s.cfg.Groups.CancelGroup(ctx, groups.RefOf(user, name), groups.Members)
 	return GroupCancellation{Group: name, Cancelled: n}, err
 }

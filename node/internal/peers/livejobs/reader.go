@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/groups"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/websocket/protocol"
 )
@@ -26,6 +27,9 @@ var errNotCancelled = errors.New("a node that has the job or its group is unavai
 
 // Reader implements websocket.Jobs. It reaches a job through the node's API, which finds it in any node and region.
 type Reader struct {
+	// Groups must be set before the first call. It is nil if the store does not support groups.
+	Groups *groups.Service
+
 	api       http.RoundTripper
 	client    *client.Client
 	textBytes int
@@ -114,8 +118,8 @@ func (f *follower) readResponse(ctx context.Context, j *client.Job) {
 	}
 }
 
-// whileWaiting calls abort if the job ends without a response, which the API would notice only a second later. stop
-// returns once it has ended.
+// whileWaiting sends the progress of the job's group, until stop returns. It calls abort if the job ends without a
+// response, which the API would notice only a second later.
 func (f *follower) whileWaiting(ctx context.Context, j *client.Job, abort func()) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -126,9 +130,19 @@ func (f *follower) whileWaiting(ctx context.Context, j *client.Job, abort func()
 			}
 		})
 	}
+	if j.After != "" && j.Progress.Phase == "waiting" && len(j.Attempts) == 0 && f.Groups != nil {
+		running.Go(func() { f.sendProgress(ctx, groups.RefOf(j.UserID, j.After)) })
+	}
 	return func() {
 		cancel()
 		running.Wait()
+	}
+}
+
+func (f *follower) sendProgress(ctx context.Context, group groups.Ref) {
+	for c := range f.Groups.Watch(ctx, group) {
+		p := protocol.Progress{Total: c.Total, Finished: c.Completed + c.Failed, Failed: c.Failed}
+		f.send(protocol.JobUpdate{Progress: &p})
 	}
 }
 
@@ -136,10 +150,21 @@ func (f *follower) whileWaiting(ctx context.Context, j *client.Job, abort func()
 func (r *Reader) Cancel(ctx context.Context, id string) error {
 	j, err := r.client.Peek(ctx, id)
 	if err == nil && !j.Status.Ended() {
-		_, err = r.client.Cancel(ctx, id)
+		err = r.cancel(ctx, &j)
 	}
 	if err != nil && !fault.Is(err, fault.NotFound) && !fault.Is(err, fault.Conflict) { // those two have ended
 		return errNotCancelled
 	}
 	return nil
+}
+
+// cancel begins with the groups, because a client can no longer cancel them once the job has ended.
+func (r *Reader) cancel(ctx context.Context, j *client.Job) error {
+	if j.After != "" && r.Groups != nil {
+		if _, err := r.Groups.CancelGroup(ctx, groups.RefOf(j.UserID, j.After), groups.EarlierStages); err != nil {
+			return err
+		}
+	}
+	_, err := r.client.Cancel(ctx, j.JobID)
+	return err
 }

@@ -203,3 +203,40 @@ func TestJobWithoutAFinalEventStopsBeingLive(t *testing.T) {
 		p.shows("answer cancel_failed gone not_live", "")
 	})
 }
+
+func TestSocketShowsAGroupsProgressAndCancelsAllStages(t *testing.T) {
+	run(t, func(t *testing.T, w *world) {
+		ams, iad := w.twoRegions()
+		tool := w.Target("tool.test")
+		tool.Reply(nodetest.Hang())
+		p := w.openPage(ams, "chat")
+		defer p.conn.CloseNow()
+		submit := func(key, group, after string) string {
+			return w.submitLive(iad, tool.URL("/"), "", func(s *client.Submission) {
+				s.IdempotentKey, s.Group, s.After, s.WebhookURL = key, group, after, ""
+			})
+		}
+		search := submit("search", "q1", "")
+		first, second := submit("first", "q2", "q1"), submit("second", "q2", "q1")
+		id := w.submitLive(iad, tool.URL("/"), "chat", func(s *client.Submission) { s.After = "q2" })
+		p.shows("answer 0/2", "")
+		w.call(iad, "POST /jobs/"+first+"/cancel", "", http.StatusOK, "cancelled")
+		p.shows("answer 0/2 1/2", "")
+		p.cancel(search)
+		p.shows("answer 0/2 1/2 not_live", "")
+
+		began := time.Now()
+		p.cancel(id)
+		p.shows("answer 0/2 1/2 not_live event", "")
+		if took := time.Since(began); took > 100*time.Millisecond {
+			t.Errorf("the final event took %v", took)
+		}
+		time.Sleep(100 * time.Millisecond)
+		for _, id := range []string{search, second, id} {
+			w.call(ams, "GET /jobs/"+id, "", http.StatusOK, `"reason":"cancelled`)
+		}
+		if tool.Open() != 0 {
+			t.Error("the search goes on")
+		}
+	})
+}
