@@ -88,6 +88,7 @@ var endpoints = []struct {
 		"POST /jobs", "POST /jobs/batch", "POST /jobs/wait", "POST /proxy", "GET /jobs/{id}", "GET /jobs/{id}/response",
 		"GET /jobs/{id}/stream", "POST /jobs/{id}/cancel", "POST /jobs/{id}/redrive", "DELETE /jobs/{id}",
 		"POST /jobs/{id}/webhook/cancel", "POST /jobs/{id}/webhook/redrive", "GET /results", "GET /results/call",
+		"GET /groups/{name}", "POST /groups/{name}/cancel",
 		"GET /cluster/owner", "GET /websocket", "POST /websocket/messages", "/via/", "/v1/", "POST /mcp", "POST /{$}",
 	}},
 	// Without a user_id, these cover all users.
@@ -132,7 +133,7 @@ var endpoints = []struct {
 		"POST /internal/cluster/paused", "POST /internal/regions/paused", "POST /internal/targets/confirm",
 		"POST /internal/cluster/usage", "POST /internal/cluster/user-loads", "POST /internal/cluster/users",
 		"POST /internal/regions/users", "POST /internal/users/delete",
-		"POST /internal/jobs/batch", "POST /internal/jobs/delete", "POST /internal/jobs/wait",
+		"POST /internal/jobs/batch", "POST /internal/jobs/delete", "POST /internal/jobs/wait", "POST /internal/groups",
 		"POST /internal/regions/check", "POST /internal/regions/key", "POST /internal/regions/keys",
 		"POST /internal/regions/leases", "POST /internal/regions/senders", "POST /internal/regions/totals",
 		"POST /internal/regions/nodes/{node}/{path...}", "POST /internal/regions/order",

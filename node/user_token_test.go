@@ -88,6 +88,9 @@ func TestEveryRouteConfinesUserTokens(t *testing.T) {
 		"GET /websocket/sessions":   {"GET /websocket/sessions", "", 200, `"sessions":[]`},
 		"POST /mcp":                 {"POST /mcp", mcpCall("aquifer_cancel_job", `{"job_id": "`+id+`"}`), 200, "job not found"},
 		"POST /{$}":                 {"POST /", a2aCall("CancelTask", `{"tenant": "bob", "id": "`+id+`"}`), 200, "has no task"},
+
+		"GET /groups/{name}":         {"GET /groups/q1?user_id=bob", "", 403, otherUser},
+		"POST /groups/{name}/cancel": {"POST /groups/q1/cancel?user_id=bob", "", 403, otherUser},
 	}
 	for _, rt := range instanceOf(n).routes {
 		a, listed := attempts[rt.Pattern]

@@ -248,7 +248,8 @@ func TestExpired(t *testing.T) {
 func TestErrorClassesAreTheDocumentedOnes(t *testing.T) {
 	want := []job.ErrorClass{
 		"connect_refused", "connect_timeout", "dns", "tls", "timeout", "conn_reset", "conn_closed_before_response", "response_truncated",
-		"response_header_too_large", "protocol_error", "blocked_target", "execution_deadline_exceeded", "crashed_worker", "cancelled", "internal",
+		"response_header_too_large", "protocol_error", "blocked_target", "execution_deadline_exceeded", "crashed_worker", "cancelled",
+		"group_unavailable", "internal",
 	}
 	got := job.ErrorClasses()
 	if !slices.Equal(got, want) {

@@ -6,8 +6,16 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
+
+func (h *handler) groupRoutes() []mux.Route {
+	return []mux.Route{
+		h.forUsers("GET /groups/{name}", mux.UserParam, h.group),
+		h.forUsers("POST /groups/{name}/cancel", mux.UserParam, h.cancelGroup),
+	}
+}
 
 // group serves GET /groups/{name}.
 func (h *handler) group(w http.ResponseWriter, r *http.Request) int {

@@ -78,8 +78,6 @@ func Routes(c Config) []mux.Route {
 		h.aboutJob("POST /jobs/{id}/redrive", h.redrive),
 		h.aboutJob("POST /jobs/{id}/webhook/redrive", h.redeliver),
 		h.forUsers("POST /jobs/{id}/webhook/cancel", mux.UserInHandler, h.withID(h.dropWebhook)),
-		h.forUsers("GET /groups/{name}", mux.UserParam, h.group),
-		h.forUsers("POST /groups/{name}/cancel", mux.UserParam, h.cancelGroup),
 		h.forUsers("GET /results", mux.UserParam, h.result),
 		h.declare("GET /targets", mux.API, h.targets),
 		h.declare("GET /targets/{host}", mux.API, h.target),
@@ -98,7 +96,7 @@ func Routes(c Config) []mux.Route {
 			Handler: http.HandlerFunc(h.webSocket),
 		},
 	}
-	return slices.Concat(all, h.probeRoutes(), h.peerRoutes(), h.optionalRoutes(), h.batchRoutes(), h.l8Routes())
+	return slices.Concat(all, h.groupRoutes(), h.probeRoutes(), h.peerRoutes(), h.optionalRoutes(), h.batchRoutes(), h.l8Routes())
 }
 
 func (h *handler) newJobService() *fleetjobs.Service {

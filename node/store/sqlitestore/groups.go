@@ -17,7 +17,8 @@ var _ store.Grouper = (*Store)(nil)
 const createGrouped = `CREATE TABLE IF NOT EXISTS grouped (
 	id BLOB, follows INTEGER, group_hash BLOB NOT NULL, key_prefix INTEGER NOT NULL, deadline INTEGER NOT NULL,
 	PRIMARY KEY (id, follows)) STRICT, WITHOUT ROWID;
-CREATE INDEX IF NOT EXISTS grouped_by_group ON grouped (group_hash, follows, id, key_prefix, deadline);`
+CREATE INDEX IF NOT EXISTS grouped_by_group ON grouped (group_hash, id);
+CREATE INDEX IF NOT EXISTS grouped_members ON grouped (group_hash, id) WHERE follows = 0;`
 
 // indexGroups adds a job to the index of groups.
 func (db *database) indexGroups(j *job.Job) error {
@@ -45,7 +46,8 @@ func (s *Store) Members(ctx context.Context, group job.GroupHash) ([]store.Group
 	rows, err := read(ctx, s, func(db *database) ([]row, error) {
 		columns := func(r *row) []any { return append(digestColumns(&r.digestRow), &r.key, &r.deadline) }
 		return selectAll(db, columns, `
-			SELECT id, digest, key_prefix, grouped.deadline FROM grouped CROSS JOIN states USING (id)
+			SELECT id, digest, key_prefix, grouped.deadline
+			FROM grouped INDEXED BY grouped_members CROSS JOIN states USING (id)
 			WHERE group_hash = ? AND follows = 0 ORDER BY id`, group[:])
 	})
 	members := make([]store.GroupMember, len(rows))

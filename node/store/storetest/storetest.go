@@ -21,6 +21,7 @@ func Run(t *testing.T, opener Opener) {
 	suites := []map[string]func(*harness){
 		jobTests(), begunTests(), listTests(), transitionTests(), deliveryTests(), laneTests(), dueTests(), expiryTests(),
 		overrideTests(), ledgerTests(), handOffTests(), lifecycleTests(), delayTests(), deleteTests(), keyValueTests(), orderTests(),
+		groupTests(),
 		historyTests(), keptKeyTests(),
 	}
 	for _, suite := range suites {

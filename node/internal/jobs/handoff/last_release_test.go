@@ -26,7 +26,7 @@ var (
 	// leftOut lists the fields that encodeBatch removes on purpose.
 	leftOut []string
 	// needsThisRelease lists the new fields whose jobs the last release must reject. Empty it after a release.
-	needsThisRelease []string
+	needsThisRelease = []string{"job.Request.Group", "job.Request.After", "job.Job.Awaits"}
 )
 
 const newFieldAdvice = `A node of the last release rejects such a job, so the job cannot move to it during an upgrade. Choose one:
