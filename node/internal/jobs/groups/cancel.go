@@ -25,6 +25,9 @@ const (
 	markKind fleetstate.Kind = "cancelled group"
 	// markFor is how long after a cancellation the new jobs that name the group are cancelled too.
 	markFor = time.Hour
+	// maxCancellations limits the groups of one user that a node cancels within markFor, because every node keeps the
+	// marks in memory.
+	maxCancellations = 10_000
 	// cancelParallelism is the number of jobs that are cancelled at a time, so that they share a disk sync.
 	cancelParallelism = 64
 	// sweepPause is the wait after a sweep has failed.
@@ -149,6 +152,9 @@ func (s *Service) Cancels(j *job.Job) (cancels bool) {
 // CancelGroup cancels a group in the fleet, and returns the number of jobs that it has ended. A node that is absent
 // cancels its jobs when it returns. The error is a fault.
 func (s *Service) CancelGroup(ctx context.Context, ref Ref, reach Reach) (cancelled int, err error) {
+	if err := s.admitCancellation(ref.Tenant); err != nil {
+		return 0, err
+	}
 	ctx = context.WithoutCancel(ctx)
 	s.Table.Await(ctx)
 	until := time.Now().Add(markFor).UnixMilli()
@@ -183,6 +189,33 @@ func (s *Service) CancelGroup(ctx context.Context, ref Ref, reach Reach) (cancel
 		}
 	}
 	return total.Jobs, cmp.Or(err, s.Table.Save(ctx))
+}
+
+// admitCancellation counts a cancellation, or returns a fault if its user has made too many.
+func (s *Service) admitCancellation(tenant uint64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	recent := withoutPassed(s.cancellations[tenant])
+	if len(recent) >= maxCancellations {
+		err := fault.New(fault.Overloaded, "a user may cancel at most %d groups in an hour", maxCancellations)
+		err.Limit = &fault.Limit{Reason: "group_cancellations", Limit: maxCancellations, Current: int64(len(recent))}
+		err.RetryAfter = time.Until(recent[0])
+		return err
+	}
+	s.cancellations[tenant] = append(recent, time.Now().Add(markFor))
+	return nil
+}
+
+// forgetCancellations frees the counts of the users who have cancelled no group within markFor.
+func (s *Service) forgetCancellations() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.cancellations, func(_ uint64, ends []time.Time) bool { return len(withoutPassed(ends)) == 0 })
+}
+
+func withoutPassed(sorted []time.Time) []time.Time {
+	passed, _ := slices.BinarySearchFunc(sorted, time.Now(), time.Time.Compare)
+	return sorted[passed:]
 }
 
 // Applied is the outcome of Apply at some nodes. Nodes exchange it as CBOR.

@@ -90,11 +90,13 @@ type Service struct {
 	failures *ratelog.Alarm
 	due      chan struct{} // holds a token after ready or unswept has grown
 
-	mu      sync.Mutex // guards the fields below, and every group
-	groups  map[job.GroupHash]*group
-	ready   []*group        // those that wait for a check
-	polled  int             // the groups with a timer
-	unswept map[string]Mark // the marks that this node has yet to apply, by their keys
+	mu     sync.Mutex // guards the fields below, and every group
+	groups map[job.GroupHash]*group
+	ready  []*group // those that wait for a check
+	polled int      // the groups with a timer
+	// cancellations has, by tenant, when the hour of each group that this node has cancelled ends, in that order.
+	cancellations map[uint64][]time.Time
+	unswept       map[string]Mark // the marks that this node has yet to apply, by their keys
 }
 
 // group is the record of a group that has followers or watchers on this node.
@@ -136,10 +138,14 @@ func New(c Config) *Service {
 	s := &Service{
 		Config: c, failures: ratelog.NewAlarm(c.Logger, "cannot update the jobs of a group"), due: make(chan struct{}, 1),
 		groups: make(map[job.GroupHash]*group), unswept: make(map[string]Mark),
+		cancellations: make(map[uint64][]time.Time),
 	}
 	c.Table.Watch(markKind, s.addMarks)
 	return s
 }
+
+// recoverTimeout keeps a disk that takes no writes from stopping the start.
+const recoverTimeout = 10 * time.Second
 
 // Recover reads the followers of the previous process, and keeps their members on this node from expiring. It must
 // finish before the store deletes expired jobs.
@@ -155,12 +161,14 @@ func (s *Service) Recover(ctx context.Context) error {
 			return err
 		}
 	}
+	retaining, cancel := context.WithTimeout(ctx, recoverTimeout)
+	defer cancel()
 	for _, ref := range s.awaitedGroups() {
-		if _, err := s.members(ctx, s.retaining(ref)); err != nil {
+		if _, err := s.members(retaining, s.retaining(ref)); err != nil && retaining.Err() == nil {
 			return err
 		}
 	}
-	return nil
+	return ctx.Err()
 }
 
 // Prepare sets Job.Awaits of a new follower, and extends its default deadline. It waits for the nodes that respond.

@@ -30,6 +30,8 @@ type resultsHead struct {
 	// Missing counts the members that the follower has seen, and that have since been deleted or lost. They count as
 	// failed.
 	Missing int `json:"missing,omitzero"`
+	// Skipped is that of Count.
+	Skipped []string `json:"skipped,omitempty"`
 }
 
 // Results returns the body of a follower's request. The caller must call done after the request. Results fails while a
@@ -44,7 +46,7 @@ func (s *Service) Results(ctx context.Context, j *job.Job) (_ *io.SectionReader,
 	}
 	members := v.merged()
 	c := count(members)
-	head := resultsHead{Group: j.Request.After, Completed: c.Completed}
+	head := resultsHead{Group: j.Request.After, Completed: c.Completed, Skipped: v.skipped()}
 	if j.Awaits != nil {
 		head.Missing = max(j.Awaits.Total-c.Total, 0)
 	}

@@ -26,6 +26,7 @@ func (s *Service) retaining(ref Ref) Query {
 // without a call of Left.
 func (s *Service) retainInRounds(ctx context.Context) {
 	for ctxtime.Sleep(ctx, s.MinRetention/retainRounds) {
+		s.forgetCancellations()
 		var searches errgroup.Group
 		searches.SetLimit(maxParallel)
 		for _, ref := range s.awaitedGroups() {

@@ -218,9 +218,10 @@ func (s *Service) Count(ctx context.Context, ref Ref) (_ job.GroupCounts, skippe
 		v.Add(s.search(ctx, q))
 	}
 	c := count(v.merged())
-	slices.Sort(v.Silent)
-	return c, slices.Compact(v.Silent), v.checkComplete(c.Total)
+	return c, v.skipped(), v.checkComplete(c.Total)
 }
+
+func (v *View) skipped() []string { return slices.Compact(slices.Sorted(slices.Values(v.Silent))) }
 
 // The pauses of a watcher between two counts. Each grows by memberPause for each member.
 const (

@@ -154,7 +154,7 @@ func (p *GroupPeers) cancel(ctx context.Context, scope fanout.Scope, marks []gro
 	for _, applied := range result.All() {
 		total.Add(applied)
 	}
-	total.Missed = total.Missed || len(result.Missing)+len(result.Retired) > 0
+	total.Missed = total.Missed || len(result.Missing) > 0
 	return total
 }
 
@@ -168,7 +168,7 @@ func askAboutGroups[R any](ctx context.Context, p *GroupPeers, scope fanout.Scop
 		return got, err
 	}
 	result, _ := fanout.Ask(ctx, p.Peers, fanout.Request[R]{ // only Self can fail
-		Scope: scope, Timeout: groupTimeout, Results: true,
+		Scope: scope, Timeout: groupTimeout, Results: q.Cancel == nil,
 		Member: func(ctx context.Context, id string) (R, error) { return ask(ctx, groups.Peer{Node: id}) },
 		Region: func(ctx context.Context, name string) (R, error) { return ask(ctx, groups.Peer{Region: name}) },
 	})
