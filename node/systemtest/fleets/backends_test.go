@@ -58,9 +58,15 @@ func (w *world) serve(name string, handle func(http.ResponseWriter, *http.Reques
 
 // execute takes as long as the request says. It fails the first attempt of a flaky job, which does not count as a run.
 func (w *world) execute(rw http.ResponseWriter, r *http.Request, e event) {
-	io.Copy(io.Discard, r.Body)
+	body, err := io.ReadAll(r.Body)
 	if e.key == "" { // a health check
 		return
+	}
+	if e.key.workload() == afterJobs {
+		if err != nil { // the node could not send all results
+			panic(http.ErrAbortHandler)
+		}
+		e.text = listResults(body)
 	}
 	query := r.URL.Query()
 	if query.Has("flaky") && r.Header.Get("X-Aqueduct-Attempt") == "1" {
@@ -68,7 +74,7 @@ func (w *world) execute(rw http.ResponseWriter, r *http.Request, e event) {
 		return
 	}
 	takes := must(strconv.ParseFloat(query.Get("takes"), 64))
-	e.kind, e.end = run, e.at+takes
+	e.kind, e.end = run, w.now()+takes
 	w.record(e)
 	sleep(takes)
 	io.WriteString(rw, e.key.result())

@@ -15,6 +15,7 @@ var beyondOneMachine = slices.Concat(partitions, []faultKind{sever, valkeyCut, v
 // preventedByHolder holds the harms that nothing excuses in a run that survivesEachFault.
 var preventedByHolder = []string{
 	"never-ran", "no-webhook", "job-denied", "no-result", "out-of-order", "cancellation-undone",
+	"after-early", "member-unlisted",
 	"append-lost", "append-reordered", "result-lost", "replay-differs", "command-twice-or-late", "command-unanswered",
 }
 

@@ -76,6 +76,10 @@ func check(p plan, history []event, healed float64) report {
 		case deletedJobs:
 			c.checkRepeats(events)
 			c.checkDeletion(events)
+		case afterJobs:
+			c.checkRepeats(events)
+			c.checkJob(events)
+			c.checkAfter(events)
 		case pageGet, pagePost:
 			c.checkPage(events)
 		case proxyGet, proxyPost:

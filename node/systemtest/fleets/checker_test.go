@@ -64,6 +64,42 @@ func TestCheckerFindsBrokenPromises(t *testing.T) {
 	}
 }
 
+func TestCheckerFindsBrokenPromisesOfGroups(t *testing.T) {
+	member, after := stage{"ord1", 0}.key("iad", 0), stage{"ord1", 1}.key("ord", 0)
+	story := func(k key, accepted, started float64, results string) []event {
+		node := nodeName(k.region(), 0)
+		return []event{
+			{kind: submit, key: k, node: node, at: accepted, end: accepted, status: 201},
+			{kind: run, key: k, node: node, at: started, end: started + 3, text: results},
+			{kind: webhook, key: k, node: node, at: started + 3, end: started + 3},
+		}
+	}
+	for _, c := range []struct {
+		faults, want string
+		started      float64
+		results      key
+	}{
+		{"none", "", 13, member},
+		{"none", "after-early", 12, member},
+		{"none", "member-unlisted", 13, ""},
+		{"none", "member-unlisted", 13, member + "=failed"},
+		{"none", "member-listed-twice", 13, member + " " + member},
+		{"none", "no-recovery-after", 80, member},
+		{"sever iad 5 20", "", 12, ""},
+		{"sever iad 11 20", "after-early", 12, ""},
+	} {
+		p := must(newPlan(spec{Fleet: "gossip+off 1,1 auto", Faults: c.faults}))
+		for _, f := range p.faults {
+			f.end = f.at + f.lasts
+		}
+		history := slices.Concat(story(member, 9, 10, ""), story(after, 11, c.started, string(c.results)))
+		broken := check(p, history, 25).broken()
+		if (broken == nil) != (c.want == "") || slices.ContainsFunc(broken, func(f finding) bool { return f.Kind != c.want }) {
+			t.Errorf("%+v: got %v", c, broken)
+		}
+	}
+}
+
 func TestCheckerExcusesOnlyTheAppendsThatWereInALostStore(t *testing.T) {
 	inbox := newKey("ord", string(inboxes), 1)
 	p := must(newPlan(spec{Fleet: "valkey 1,1 auto", Faults: "valkey-empty iad 5 1"}))

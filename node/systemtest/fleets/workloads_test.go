@@ -60,6 +60,7 @@ func (w *world) startClients(region string) {
 	every(3.7, 1, filteredJobs, task.submitFiltered)
 	every(2.1, 1, deletedJobs, task.submitAndDelete)
 	every(4.3, 1, inboxes, task.useInbox)
+	every(5.9, 1, questions, task.askQuestion)
 	every(13.3, 1, string(cancelFilter), task.cancelByFilter)
 	w.clients.Go(w.newTask(newKey(region, string(pause), 0)).pauseAndResume)
 	if w.hasBacklog() && region == w.regions[0] {
@@ -81,6 +82,8 @@ type jobRequest struct {
 	Webhook  string `json:"webhook_url,omitempty"`
 	DelayMS  int    `json:"delay_ms,omitempty"`
 	OrderKey string `json:"order_key,omitempty"`
+	Group    string `json:"group,omitempty"`
+	After    string `json:"after,omitempty"`
 }
 
 // newJob returns a job of one of twenty regular users, or sometimes of a new one.
