@@ -31,6 +31,6 @@ def test_examples_run(
         hook = target.webhooks.get(timeout=PATIENCE)
     output = capsys.readouterr().out
     completed = 'completed {"ok": true}\n'
-    assert output.startswith(completed * 3 + "Hi!\n" + completed + "cancelled\n" * 3 + "200 application/json\n")
+    assert output.startswith(completed * 3 + "Hi!\n" + completed + "cancelled\n" * 3 + "3\n200 application/json\n")
     assert output.endswith("\ncompleted\nhello\nevent hello\nappend:export-7 True\n")
     assert [names["receive"](body, hook.headers) for body in (hook.body, b"{}")] == [204, 401]
