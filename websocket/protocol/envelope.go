@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"encoding/json"
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
@@ -75,7 +76,7 @@ func ParseInbound(data []byte) (Envelope, error) {
 		MaxConnections: in.MaxConnections, ConnectRPS: in.ConnectRPS,
 	}
 	if e.Type == TypeCancel && err == nil && jsonv2.Unmarshal(in.JobID, &e.JobID) != nil {
-		err = fmt.Errorf("job_id must be a string, got %.64q", []byte(in.JobID))
+		err = fmt.Errorf("job_id must be a string, got %.64s", cmp.Or(string(in.JobID), "none"))
 	}
 	return e, err
 }

@@ -97,3 +97,17 @@ func FuzzCursor(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyACancellationHasAJobID(t *testing.T) {
+	for message, want := range map[string]string{
+		`{"type":"cancel","job_id":"j"}`: "j <nil>",
+		`{"type":"cancel","job_id":7}`:   " job_id must be a string, got 7",
+		`{"type":"cancel"}`:              " job_id must be a string, got none",
+		`{"type":"event","job_id":7}`:    " <nil>",
+	} {
+		e, err := protocol.ParseInbound([]byte(message))
+		if got := fmt.Sprintf("%s %v", e.JobID, err); got != want {
+			t.Errorf("%s: got %q, want %q", message, got, want)
+		}
+	}
+}
