@@ -234,7 +234,7 @@ export interface GroupCancellation {
 }
 
 /** The body that the target of a job with `after` gets, if the job is a POST without a body of its own. */
-export interface GroupResults extends Omit<GroupCounts, "queued" | "skipped"> {
+export interface GroupResults extends Omit<GroupCounts, "queued"> {
   /** The members that were deleted or lost while the job waited. They count as failed, and `jobs` lacks them. */
   missing?: number;
   /** In the order of acceptance. */

@@ -112,6 +112,10 @@ components:
         missing:
           type: integer
           description: The members that were deleted or lost while the job waited. They count as failed, and `jobs` lacks them.
+        skipped:
+          type: array
+          description: The nodes and regions that did not respond, and were not known to have members.
+          items: {type: string}
         jobs:
           type: array
           description: The members, in the order of acceptance.
