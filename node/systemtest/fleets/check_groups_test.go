@@ -16,7 +16,8 @@ func (c *checker) checkAfter(events []event) {
 	if tries == nil || runs == nil {
 		return
 	}
-	due := max(c.healed+calm, tries[len(tries)-1].end)
+	accepted := tries[len(tries)-1]
+	due := max(c.healed+calm, accepted.end)
 	for _, member := range c.membersOf(runs[0].key.stage().previous()) {
 		story := ofKind(c.byKey[member], submit, run)
 		memberRuns := ofKind(story, run)
@@ -26,9 +27,9 @@ func (c *checker) checkAfter(events []event) {
 			hasTwoJobs := slices.ContainsFunc(memberRuns, func(m event) bool { return m.id != memberRuns[0].id })
 			switch {
 			case !ended:
-				c.add(aboutJobs, "after-early", c.mayMissMember(story, r), tries, r, story)
+				c.add(aboutJobs, "after-early", c.mayMissMember(story, accepted, r), tries, r, story)
 			case listed == 0:
-				c.add(aboutJobs, "member-unlisted", c.mayMissMember(story, r), tries, r, story)
+				c.add(aboutJobs, "member-unlisted", c.mayMissMember(story, accepted, r), tries, r, story)
 			case listed > 1 && !hasTwoJobs: // checkRepeats judges a key with two jobs
 				c.add(aboutJobs, "member-listed-twice", false, r, story)
 			}
@@ -50,12 +51,22 @@ func (c *checker) membersOf(s stage) []key {
 }
 
 // mayMissMember reports whether a run of a job after a group may lack a member, because that was lost with its disk, or
-// because its region was silent from the member's acceptance until the run.
-func (c *checker) mayMissMember(story []event, r event) bool {
-	first := story[0]
-	unannounced := slices.ContainsFunc(c.faultsAt("", first.at, story[0].end), func(f *fault) bool {
-		between := f.touches(regionOf(first.node)) || f.touches(regionOf(r.node))
-		return between && oneOf(f.kind, sever, cutOff) && f.end >= r.at-noticeLimit
-	})
-	return c.mayBeLost(first) || (unannounced && regionOf(first.node) != regionOf(r.node))
+// because no search can have seen it: its region was silent from the job's acceptance until the run.
+func (c *checker) mayMissMember(story []event, accepted, r event) bool {
+	there := regionOf(story[len(story)-1].node)
+	silences := func(f *fault) bool {
+		switch {
+		case f.at > accepted.end, there == regionOf(r.node):
+			return false
+		case oneOf(f.kind, sever, cutOff, lose):
+			return f.touches(there) || f.touches(r.node)
+		case slices.Contains(partitions, f.kind):
+			return f.touches(r.node) || (f.touches(there) && c.sizes[there] == 1)
+		}
+		// A node that has acknowledged the member after its return is not silent.
+		stops := slices.Contains(crashes, f.kind) || oneOf(f.kind, restart, rolling)
+		acceptedBefore := slices.ContainsFunc(story, func(e event) bool { return e.ok() && e.at < f.at })
+		return stops && acceptedBefore && f.touches(there) && c.sizes[there] == 1
+	}
+	return c.mayBeLost(story[0]) || slices.ContainsFunc(c.faultsAt("", r.at-noticeLimit, r.at), silences)
 }

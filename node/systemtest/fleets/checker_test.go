@@ -86,7 +86,9 @@ func TestCheckerFindsBrokenPromisesOfGroups(t *testing.T) {
 		{"none", "member-listed-twice", 13, member + " " + member},
 		{"none", "no-recovery-after", 80, member},
 		{"sever iad 5 20", "", 12, ""},
-		{"sever iad 11 20", "after-early", 12, ""},
+		{"sever iad 11.5 20", "after-early", 12, ""},
+		{"kill iad-1 10.5 20", "", 12, ""},
+		{"restart iad-1 1 9", "after-early", 12, ""},
 	} {
 		p := must(newPlan(spec{Fleet: "gossip+off 1,1 auto", Faults: c.faults}))
 		for _, f := range p.faults {
