@@ -38,6 +38,7 @@ func (w *groupWiring) build(context.Context) error {
 		Draining: w.draining.Load, Files: w.storage.bodies, Bodies: w.storage.results, Incomplete: w.mayLackJobs,
 		QueuedTTL: w.cfg.QueuedTTL(), MinRetention: min(w.cfg.CompletedTTL(), w.cfg.FailedTTL()),
 		LongestLife: job.MaxDelayMS*time.Millisecond + w.cfg.QueuedTTL(), Logger: w.deps.Logger,
+		StoreLimit: func() int64 { return w.storage.gate.View().DBMaxBytes },
 	})
 	if w.storage.replicator != nil {
 		s.Copies = w.storage.replicator

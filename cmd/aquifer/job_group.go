@@ -31,9 +31,14 @@ func (c *groupCommand) Run(p *process, node *client.Client) error {
 	case err != nil:
 		return c.explain(err)
 	case c.JSON:
-		return printJSON(p.stdout, response)
+		err = printJSON(p.stdout, response)
+	default:
+		_, err = fmt.Fprintln(p.stdout, printable(line))
 	}
-	_, err = fmt.Fprintln(p.stdout, printable(line))
+	if done, ok := response.(client.GroupCancellation); ok && len(done.Skipped) > 0 {
+		return fmt.Errorf("no response from %s; the group's jobs may still run there, until the cancellation arrives",
+			printable(strings.Join(done.Skipped, ", ")))
+	}
 	return err
 }
 

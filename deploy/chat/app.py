@@ -148,14 +148,7 @@ class Tools(Handler):
         self.wfile.write(b"0\r\n\r\n")
 
     def body(self) -> bytes:
-        """The node sends the results in chunks, which http.server does not decode."""
-        if not self.headers["Transfer-Encoding"]:
-            return self.rfile.read(int(self.headers["Content-Length"] or 0))
-        chunks = []
-        while size := int(self.rfile.readline(), 16):
-            chunks.append(self.rfile.read(size + 2)[:-2])
-        self.rfile.readline()
-        return b"".join(chunks)
+        return self.rfile.read(int(self.headers["Content-Length"] or 0))
 
 
 class Server(ThreadingHTTPServer):

@@ -25,6 +25,8 @@ type GroupCancellation struct {
 	Group string `json:"group"`
 	// Cancelled counts the members and the later jobs that this request has ended, on the nodes that have responded.
 	Cancelled int `json:"cancelled"`
+	// Skipped names the nodes and regions that may still run jobs of the group, until they get its cancellation.
+	Skipped []string `json:"skipped,omitempty"`
 }
 
 func (g *GroupCancellation) valid() bool { return g.Group != "" }

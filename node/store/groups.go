@@ -16,6 +16,8 @@ type Grouper interface {
 	// Members returns one snapshot of a group's members, in the order of their IDs. It includes those that have expired
 	// but are not deleted yet.
 	Members(ctx context.Context, group job.GroupHash) ([]GroupMember, error)
+	// FollowersOf returns the jobs after a group, finished or not, in the order of their IDs.
+	FollowersOf(ctx context.Context, group job.GroupHash) ([]job.ID, error)
 	// Followers iterates over the unfinished jobs that have job.Request.After.
 	Followers(ctx context.Context) iter.Seq2[job.ID, error]
 	// Retain applies job.State.RetainedUntil to ended jobs, even if they have expired. It skips a job that is missing or

@@ -231,6 +231,8 @@ export interface GroupCancellation {
   group: string;
   /** The members and later jobs that this request has ended, on the nodes that have responded. */
   cancelled: number;
+  /** The nodes and regions that may still run jobs of the group, until they get its cancellation. */
+  skipped?: string[];
 }
 
 /** The body that the target of a job with `after` gets, if the job is a POST without a body of its own. */

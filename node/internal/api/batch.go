@@ -16,6 +16,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/intake"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -40,6 +41,12 @@ func (r *batchResult) temporary() bool {
 }
 
 func (r *batchResult) rejected() bool { return r.HTTPStatus >= http.StatusBadRequest }
+
+// mismatches reports whether the job's idempotency key belongs to another request, so that the job will not run.
+func (r *batchResult) mismatches() bool {
+	var got fleetjobs.Receipt
+	return r.HTTPStatus == http.StatusOK && json.Unmarshal(r.Response, &got) == nil && got.PayloadMismatch
+}
 
 func (r *batchResult) ownerFailed() bool {
 	return r.HTTPStatus == http.StatusBadGateway || r.HTTPStatus == http.StatusGatewayTimeout

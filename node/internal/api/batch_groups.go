@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/groups"
 )
 
 // batchGroup is a group that jobs of a batch name. Its user is empty for an invalid job whose user is unknown.
@@ -32,22 +33,12 @@ func (g batchGroups) membersOf(group batchGroup) []*batchJob {
 // sortByStage orders one user's jobs so that each follows the members of the group that it runs after. The jobs of one
 // stage keep their order, and none of them waits for another, so they are submitted together.
 func sortByStage(jobs []*batchJob) {
-	stages := make(map[batchGroup]int) // of the jobs after each group
-	var stageOf func(j *batchJob) int
-	stageOf = func(j *batchJob) int {
-		if j.after.name == "" {
-			return 0
-		}
-		if _, visited := stages[j.after]; !visited {
-			stages[j.after] = 0 // ends a cycle
-			for _, member := range j.groups.membersOf(j.after) {
-				stages[j.after] = max(stages[j.after], stageOf(member)+1)
-			}
-		}
-		return stages[j.after]
+	links := make([]groups.Link, len(jobs))
+	for i, j := range jobs {
+		links[i] = groups.Link{Group: j.Request.Group, After: j.Request.After}
 	}
-	for _, j := range jobs {
-		j.stage = stageOf(j)
+	for i, stage := range groups.Stages(links) {
+		jobs[i].stage = stage
 	}
 	slices.SortStableFunc(jobs, func(a, b *batchJob) int { return a.stage - b.stage })
 }
@@ -73,7 +64,7 @@ func (h *handler) rejectIncomplete(jobs []*batchJob) []*batchJob {
 	return jobs
 }
 
-// checkMembers returns a fault if a member of the group that a job runs after was rejected.
+// checkMembers returns a fault if a member of the group that a job runs after was not accepted.
 func (j *batchJob) checkMembers() (err error) {
 	for _, member := range j.groups.membersOf(j.after) {
 		switch result := member.result; {
@@ -86,6 +77,9 @@ func (j *batchJob) checkMembers() (err error) {
 		case result.rejected():
 			return fault.New(fault.Invalid, "after must name a group whose members were accepted, got %q; job %d of "+
 				"the batch is a member, and was rejected with status %d", j.after.name, member.index, result.HTTPStatus)
+		case result.mismatches():
+			return fault.New(fault.Invalid, "after must name a group whose members were accepted, got %q; job %d of "+
+				"the batch is a member, and its idempotent_key belongs to another request", j.after.name, member.index)
 		}
 	}
 	return err

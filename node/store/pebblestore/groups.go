@@ -124,8 +124,8 @@ func (s *Store) indexedID(key, _ []byte) (job.ID, error) {
 	return keyID(key), nil
 }
 
-// followersOf returns the jobs after a group, in ascending order.
-func (s *Store) followersOf(ctx context.Context, group job.GroupHash) (ids []job.ID, _ error) {
+// FollowersOf implements store.Grouper.
+func (s *Store) FollowersOf(ctx context.Context, group job.GroupHash) (ids []job.ID, _ error) {
 	for id, err := range scan(ctx, s, s.indexedID, groupPrefix(kindFollower, group)) {
 		if err != nil {
 			return nil, err

@@ -79,7 +79,7 @@ func (s *Store) candidatesOf(ctx context.Context, q store.Query) (c candidates, 
 	case q.UserID != "" && q.Hints.Group != "":
 		group := job.HashGroup(q.UserID, q.Hints.Group)
 		prefix = groupPrefix(kindMember, group)
-		if c.others, err = s.followersOf(ctx, group); err != nil {
+		if c.others, err = s.FollowersOf(ctx, group); err != nil {
 			return c, err
 		}
 	case q.UserID != "":

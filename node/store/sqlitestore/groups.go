@@ -61,6 +61,13 @@ func (s *Store) Members(ctx context.Context, group job.GroupHash) ([]store.Group
 	return members, err
 }
 
+// FollowersOf implements store.Grouper.
+func (s *Store) FollowersOf(ctx context.Context, group job.GroupHash) ([]job.ID, error) {
+	return read(ctx, s, func(db *database) ([]job.ID, error) {
+		return selectAll(db, idColumn, `SELECT id FROM grouped WHERE group_hash = ? AND follows = 1 ORDER BY id`, group[:])
+	})
+}
+
 // Followers implements store.Grouper.
 func (s *Store) Followers(ctx context.Context) iter.Seq2[job.ID, error] {
 	return paged(ctx, s, func(db *database, last job.ID) ([]job.ID, error) {

@@ -67,7 +67,10 @@ func membersUntilDeletion(h *harness) {
 	h.settle(second.ID)
 	h.wantMembers(map[job.ID]job.Status{first.ID: "", second.ID: job.Completed})
 	h.wantFollowers()
-	_, err := h.s.Expire(h.ctx, time.UnixMilli(h.get(second.ID).State.ExpiresAt), 10)
+	followers, err := h.grouper().FollowersOf(h.ctx, job.HashGroup("ada", "q0"))
+	h.ok(err)
+	h.equal(followers, []job.ID{second.ID})
+	_, err = h.s.Expire(h.ctx, time.UnixMilli(h.get(second.ID).State.ExpiresAt), 10)
 	h.ok(err)
 	h.wantMembers(map[job.ID]job.Status{first.ID: ""})
 }

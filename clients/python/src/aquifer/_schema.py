@@ -187,6 +187,7 @@ class GroupCancellation(TypedDict):
 
     group: str
     cancelled: int
+    skipped: NotRequired[list[str]]  # nodes and regions that may still run its jobs, until they get the cancellation
 
 
 class SessionName(TypedDict, total=False):

@@ -149,18 +149,17 @@ func (s *Service) Cancels(j *job.Job) (cancels bool) {
 	return cancels
 }
 
-// CancelGroup cancels a group in the fleet, and returns the number of jobs that it has ended. A node that is absent
-// cancels its jobs when it returns. The error is a fault.
-func (s *Service) CancelGroup(ctx context.Context, ref Ref, reach Reach) (cancelled int, err error) {
+// CancelGroup cancels a group in the fleet. A node that is absent cancels its jobs when it gets the marks. The error is
+// a fault.
+func (s *Service) CancelGroup(ctx context.Context, ref Ref, reach Reach) (total Applied, err error) {
 	if err := s.admitCancellation(ref.Tenant); err != nil {
-		return 0, err
+		return total, err
 	}
 	ctx = context.WithoutCancel(ctx)
 	s.Table.Await(ctx)
 	until := time.Now().Add(markFor).UnixMilli()
 	first := Mark{Group: ref.Hash, Reach: reach, Until: until, Expires: until}
 	sent := map[string]Mark{first.key(): first}
-	var total Applied
 	// A node finds the stages that follow from its own jobs, and other nodes may have more jobs of those.
 	for marks := []Mark{first}; len(marks) > 0; {
 		var round Applied
@@ -182,13 +181,14 @@ func (s *Service) CancelGroup(ctx context.Context, ref Ref, reach Reach) (cancel
 			sent[m.key()] = m
 		}
 	}
-	if total.Missed || err != nil {
+	if len(total.Missed) > 0 {
 		for _, m := range sent {
 			m.Expires = until + s.LongestLife.Milliseconds()
 			s.mark(m)
 		}
 	}
-	return total.Jobs, cmp.Or(err, s.Table.Save(ctx))
+	total.Missed = slices.Compact(slices.Sorted(slices.Values(total.Missed)))
+	return total, cmp.Or(err, s.Table.Save(ctx))
 }
 
 // admitCancellation counts a cancellation, or returns a fault if its user has made too many.
@@ -223,15 +223,15 @@ type Applied struct {
 	Jobs int `cbor:"1,keyasint,omitempty"`
 	// Marks includes those of the other stages that the nodes have found.
 	Marks []Mark `cbor:"2,keyasint,omitempty"`
-	// Missed means that a node may still have jobs to cancel.
-	Missed bool `cbor:"3,keyasint,omitempty"`
+	// Missed names the nodes and regions that may still have jobs to cancel.
+	Missed []string `cbor:"3,keyasint,omitempty"`
 }
 
 // Add adds the outcome at other nodes.
 func (a *Applied) Add(other Applied) {
 	a.Jobs += other.Jobs
 	a.Marks = append(a.Marks, other.Marks...)
-	a.Missed = a.Missed || other.Missed
+	a.Missed = append(a.Missed, other.Missed...)
 }
 
 // Apply cancels this node's jobs that marks cover: first those that run after a group, and then the others.
@@ -252,7 +252,10 @@ func (s *Service) Apply(ctx context.Context, marks []Mark) (a Applied, err error
 		}
 		err = cmp.Or(err, cancels.Wait())
 	}
-	a.Jobs, a.Missed = len(jobs), err != nil
+	a.Jobs = len(jobs)
+	if err != nil {
+		a.Missed = []string{s.Table.Self().ID}
+	}
 	return a, err
 }
 
@@ -273,7 +276,7 @@ func (s *Service) plan(ctx context.Context, marks []Mark) (all []Mark, jobs map[
 		planned[m] = true
 	}
 	for i := 0; i < len(all); i++ {
-		ids, err := s.unfinished(ctx, all[i])
+		ids, err := s.candidates(ctx, all[i])
 		if err != nil {
 			return all, jobs, err
 		}
@@ -282,11 +285,11 @@ func (s *Service) plan(ctx context.Context, marks []Mark) (all []Mark, jobs map[
 			if err != nil && !store.MovedOn(err) {
 				return all, jobs, err
 			}
-			if err != nil || now.State.Phase().Ended() {
+			if err != nil {
 				continue
 			}
 			cancels, next := all[i].effect(now.Job)
-			if cancels {
+			if cancels && !now.State.Phase().Ended() {
 				jobs[id] = now.Job.Request.After != ""
 			}
 			for _, m := range next {
@@ -300,11 +303,11 @@ func (s *Service) plan(ctx context.Context, marks []Mark) (all []Mark, jobs map[
 	return all, jobs, nil
 }
 
-// unfinished returns this node's jobs that a mark may cancel.
-func (s *Service) unfinished(ctx context.Context, m Mark) (ids []job.ID, _ error) {
-	s.withGroup(m.Group, func(g *group) { ids = slices.Collect(maps.Keys(g.followers)) })
-	if m.Reach < Members {
-		return ids, nil
+// candidates returns this node's jobs that a mark may cancel, and the finished followers, which lead to later stages.
+func (s *Service) candidates(ctx context.Context, m Mark) ([]job.ID, error) {
+	ids, err := s.Store.FollowersOf(ctx, m.Group)
+	if err != nil || m.Reach < Members {
+		return ids, err
 	}
 	members, err := s.Store.Members(ctx, m.Group)
 	for _, member := range members {

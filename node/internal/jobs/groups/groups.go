@@ -70,6 +70,8 @@ type Config struct {
 	QueuedTTL time.Duration
 	// MinRetention is the shortest time for which the node keeps a finished job.
 	MinRetention time.Duration
+	// StoreLimit returns the size limit of the store in bytes, or 0 if it has none.
+	StoreLimit func() int64
 	// LongestLife is how long a job without execute_before can stay unfinished.
 	LongestLife time.Duration
 	Logger      *slog.Logger
@@ -94,6 +96,8 @@ type Service struct {
 	groups map[job.GroupHash]*group
 	ready  []*group // those that wait for a check
 	polled int      // the groups with a timer
+	leases map[job.GroupHash]lease
+	leased int64 // the sum of their bytes
 	// cancellations has, by tenant, when the hour of each group that this node has cancelled ends, in that order.
 	cancellations map[uint64][]time.Time
 	unswept       map[string]Mark // the marks that this node has yet to apply, by their keys
@@ -138,7 +142,7 @@ func New(c Config) *Service {
 	s := &Service{
 		Config: c, failures: ratelog.NewAlarm(c.Logger, "cannot update the jobs of a group"), due: make(chan struct{}, 1),
 		groups: make(map[job.GroupHash]*group), unswept: make(map[string]Mark),
-		cancellations: make(map[uint64][]time.Time),
+		cancellations: make(map[uint64][]time.Time), leases: make(map[job.GroupHash]lease),
 	}
 	c.Table.Watch(markKind, s.addMarks)
 	return s
@@ -174,6 +178,9 @@ func (s *Service) Recover(ctx context.Context) error {
 // Prepare sets Job.Awaits of a new follower, and extends its default deadline. It waits for the nodes that respond.
 func (s *Service) Prepare(ctx context.Context, j *job.Job) {
 	v := s.search(ctx, s.retaining(RefOf(j.Request.UserID, j.Request.After)))
+	if j.Awaits != nil { // a rerun has that of its original
+		v.Known = addKnown(v.Known, *j.Awaits)
+	}
 	j.Awaits = &v.Known
 	if j.Request.ExecuteBefore != 0 {
 		return

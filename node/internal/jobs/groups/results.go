@@ -3,7 +3,6 @@ package groups
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
@@ -47,9 +46,7 @@ func (s *Service) Results(ctx context.Context, j *job.Job) (_ *io.SectionReader,
 	members := v.merged()
 	c := count(members)
 	head := resultsHead{Group: j.Request.After, Completed: c.Completed, Skipped: v.skipped()}
-	if j.Awaits != nil {
-		head.Missing = max(j.Awaits.Total-c.Total, 0)
-	}
+	head.Missing = max(v.Known.Total-c.Total, 0)
 	head.Total, head.Failed = c.Total+head.Missing, c.Failed+head.Missing
 
 	lines := &spool{files: s.Files, reports: make(map[string]section, len(members))}
@@ -68,8 +65,9 @@ func (s *Service) Results(ctx context.Context, j *job.Job) (_ *io.SectionReader,
 func (s *Service) settledView(ctx context.Context, ref Ref) (View, error) {
 	var recent *View
 	s.withGroup(ref.Hash, func(g *group) {
-		if time.Since(g.releasedAt) < settledFor {
-			recent = g.settled
+		if g.settled != nil && time.Since(g.releasedAt) < settledFor {
+			recent = new(*g.settled)
+			recent.Known = g.known // a follower may have come since
 		}
 	})
 	if recent != nil {
@@ -122,7 +120,10 @@ func (s *Service) writeResult(ctx context.Context, id job.ID, out *bufio.Writer)
 	} else {
 		err = large.Write(encoded, write)
 	}
-	return cmp.Or(err, out.WriteByte('\n'))
+	if err != nil {
+		return err // without its end, the line does not count
+	}
+	return out.WriteByte('\n')
 }
 
 const (

@@ -199,7 +199,8 @@ func (s *Service) settle(ctx context.Context, q Query, first View) (View, error)
 	if again.Total != c.Total {
 		return second, errUnfinished
 	}
-	return second, second.checkEnded(again)
+	err := second.checkEnded(again)
+	return second, err
 }
 
 func (v *View) checkEnded(c job.GroupCounts) error {

@@ -360,6 +360,7 @@ func (in *Intake) newJob(ctx context.Context, s Submission) (*job.Job, error) {
 	}
 	if s.rerun != nil {
 		j.RedriveOf, j.Inherited, j.Replaces = s.rerun.of, s.rerun.key, s.rerun.replaces
+		j.Awaits = s.rerun.awaits
 	}
 	return j, nil
 }

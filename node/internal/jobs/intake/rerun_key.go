@@ -21,6 +21,7 @@ import (
 type rerun struct {
 	of, replaces job.ID
 	key          job.InheritedKey
+	awaits       *job.KnownMembers // so that the results count the members that have expired since
 }
 
 // maxRerunTries bounds the tries of submitRerun. Each try after the first has found a later job.
@@ -28,7 +29,7 @@ const maxRerunTries = 4
 
 // submitRerun stores the rerun of old, or returns the later job that makes it needless.
 func (in *Intake) submitRerun(ctx context.Context, old job.Snapshot, q *job.Request, again bool) (Receipt, error) {
-	r := &rerun{of: old.Job.ID, replaces: old.Job.ID, key: old.KeyForRerun()}
+	r := &rerun{of: old.Job.ID, replaces: old.Job.ID, key: old.KeyForRerun(), awaits: old.Job.Awaits}
 	if last := old.State.RedrivenAs; again && !last.IsZero() {
 		if s, err := in.Store.Get(ctx, last); err == nil && s.Job.RedriveOf == r.of {
 			r.replaces = last // it may differ in the headers that its redrive has set

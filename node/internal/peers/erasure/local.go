@@ -15,6 +15,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/batches"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/cancellation"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/groups"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/retention"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/usage"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -158,15 +159,18 @@ func (e *erasure) stopDeliveries(ctx context.Context) (failure error) {
 	return failure
 }
 
-// stopAll stops the parked jobs first, because the end of the job ahead of them would start them.
+// stopAll stops jobs in an order that starts none of them.
 func (e *erasure) stopAll(ctx context.Context, jobs []job.Snapshot) (failure error) {
-	for _, parked := range []bool{true, false} {
+	links := make([]groups.Link, len(jobs))
+	for i, s := range jobs {
+		r := &s.Job.Request
+		links[i] = groups.Link{User: r.UserID, Group: r.Group, After: r.After, Parked: s.State.Parked()}
+	}
+	for _, wave := range groups.CancelWaves(links) {
 		var group errgroup.Group
 		group.SetLimit(parallelism)
-		for _, s := range jobs {
-			if s.State.Parked() == parked {
-				group.Go(func() error { return e.stop(ctx, s) })
-			}
+		for _, i := range wave {
+			group.Go(func() error { return e.stop(ctx, jobs[i]) })
 		}
 		failure = cmp.Or(failure, group.Wait())
 	}

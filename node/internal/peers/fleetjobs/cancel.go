@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/groups"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/internal/worker/progress"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -84,25 +85,29 @@ func (s *Service) cancelPage(ctx context.Context, from Origin, f Filter) (Change
 	return page, nil
 }
 
-// cancelAll returns the result of cancel for each job. The parked jobs go first, because the end of the job ahead of
-// them would start them.
+// cancelAll returns the result of cancel for each job.
 func cancelAll(jobs []Selected, cancel func(job.ID) error) []error {
 	errs := make([]error, len(jobs))
-	for _, parked := range []bool{true, false} {
+	for _, wave := range groups.CancelWaves(linksOf(jobs)) {
 		var group errgroup.Group
 		group.SetLimit(cancelParallelism)
-		for i, j := range jobs {
-			if j.parked() != parked {
-				continue
-			}
+		for _, i := range wave {
 			group.Go(func() error {
-				errs[i] = cancel(j.ID)
+				errs[i] = cancel(jobs[i].ID)
 				return nil
 			})
 		}
 		_ = group.Wait() // the errors are in errs
 	}
 	return errs
+}
+
+func linksOf(jobs []Selected) []groups.Link {
+	links := make([]groups.Link, len(jobs))
+	for i, j := range jobs {
+		links[i] = groups.Link{User: j.Summary.UserID, Group: j.Summary.Group, After: j.Summary.After, Parked: j.parked()}
+	}
+	return links
 }
 
 func (j Selected) parked() bool {

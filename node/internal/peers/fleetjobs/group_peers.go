@@ -154,7 +154,7 @@ func (p *GroupPeers) cancel(ctx context.Context, scope fanout.Scope, marks []gro
 	for _, applied := range result.All() {
 		total.Add(applied)
 	}
-	total.Missed = total.Missed || len(result.Missing) > 0
+	total.Missed = append(total.Missed, fanout.Names(result.Missing)...)
 	return total
 }
 
@@ -243,9 +243,7 @@ func (p *GroupPeers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		total.Add(own)
 		cborcodec.Respond(w, total)
 	case q.Results != nil:
-		if p.Local.WriteResults(ctx, q.Group, p.locate(ctx, q), w) != nil {
-			panic(http.ErrAbortHandler) // the peer must not take a part for the whole
-		}
+		_ = p.Local.WriteResults(ctx, q.Group, p.locate(ctx, q), w) // the peer notices which results it lacks
 	default:
 		cborcodec.Respond(w, p.searchHere(ctx, q.Scope, q.Search))
 	}

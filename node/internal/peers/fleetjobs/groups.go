@@ -20,6 +20,8 @@ type GroupView struct {
 type GroupCancellation struct {
 	Group     string `json:"group"`
 	Cancelled int    `json:"cancelled"`
+	// Skipped names the nodes and regions that may still run jobs of the group, until they get its cancellation.
+	Skipped []string `json:"skipped,omitempty"`
 }
 
 var errNoGroups = fault.New(fault.Invalid,
@@ -40,6 +42,6 @@ func (s *Service) CancelGroup(ctx context.Context, user, name string) (GroupCanc
 	if s.cfg.Groups == nil {
 		return GroupCancellation{}, errNoGroups
 	}
-	n, err := s.cfg.Groups.CancelGroup(ctx, groups.RefOf(user, name), groups.Members)
-	return GroupCancellation{Group: name, Cancelled: n}, err
+	done, err := s.cfg.Groups.CancelGroup(ctx, groups.RefOf(user, name), groups.Members)
+	return GroupCancellation{Group: name, Cancelled: done.Jobs, Skipped: done.Missed}, err
 }

@@ -8,14 +8,15 @@ import (
 	"slices"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/groups"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // Redrive redrives one page of the jobs that match a RedriveFilter, from newest to oldest. It stops at the first job
 // that is rejected. The cursor then leads to that job, or its rejection is the error if it was the first.
 //
-// Jobs with an order key go from oldest to newest instead. The cursor stays at the first page that has one until all
-// are redriven.
+// Jobs with an order key or a group go from oldest to newest instead, and each after the members that it waits for.
+// The cursor stays at the first page that has one until all are redriven.
 func (s *Service) Redrive(ctx context.Context, from Origin, f Filter, o RedriveOptions) (ChangePage, error) {
 	switch {
 	case len(o.changes.Headers) > 0 && f.query.Target == "":
@@ -99,10 +100,10 @@ func (s Selection) createdAt(id job.ID) int64 {
 	return id.Time().UnixMilli()
 }
 
-// splitOrdered returns the jobs with an order key, and the others.
+// splitOrdered returns the jobs with an order key or a group, and the others.
 func (s Selection) splitOrdered() (ordered, others []job.ID) {
 	for _, j := range s.Jobs {
-		if j.Summary.OrderKey != "" {
+		if j.isOrdered() {
 			ordered = append(ordered, j.ID)
 		} else {
 			others = append(others, j.ID)
@@ -111,14 +112,18 @@ func (s Selection) splitOrdered() (ordered, others []job.ID) {
 	return ordered, others
 }
 
-// redrivePlan lists the jobs with an order key that the latest redrive has left, oldest first. Stores list the newest
+func (j Selected) isOrdered() bool {
+	return j.Summary.OrderKey != "" || j.Summary.Group != "" || j.Summary.After != ""
+}
+
+// redrivePlan lists the ordered jobs that the latest redrive has left, in their order. Stores list the newest
 // first, so without it each request would read all later pages again.
 type redrivePlan struct {
 	filter Filter // of the request that continues the redrive
 	jobs   []job.ID
 }
 
-// planRedrive collects the jobs with an order key on a page and all later ones, unless the request continues the
+// planRedrive collects the ordered jobs on a page and all later ones, unless the request continues the
 // current plan. If the page itself has none left, it reads no further.
 func (s *Service) planRedrive(ctx context.Context, f Filter, page Selection) (err error) {
 	planned := s.redrivePlan.filter
@@ -131,17 +136,27 @@ func (s *Service) planRedrive(ctx context.Context, f Filter, page Selection) (er
 		return err
 	}
 	planned = f.at(cursorAt(page.Jobs[0].ID), f.query.Limit)
+	links := linksOf(page.ordered())
 	for !page.Next.IsZero() {
 		page, err = s.selectJobs(ctx, f.at(page.Next, MaxLimit))
 		if err != nil {
 			return err
 		}
 		older, _ := page.splitOrdered()
-		ids = append(ids, older...)
+		ids, links = append(ids, older...), append(links, linksOf(page.ordered())...)
+	}
+	stages := make(map[job.ID]int, len(ids))
+	for i, stage := range groups.Stages(links) {
+		stages[ids[i]] = stage
 	}
 	slices.Reverse(ids)
+	slices.SortStableFunc(ids, func(a, b job.ID) int { return stages[a] - stages[b] })
 	s.redrivePlan = redrivePlan{planned, ids}
 	return nil
+}
+
+func (s Selection) ordered() []Selected {
+	return slices.DeleteFunc(slices.Clone(s.Jobs), func(j Selected) bool { return !j.isOrdered() })
 }
 
 // toRedrive yields the jobs of the plan, and then the page's other jobs. Each comes with the cursor for a request that

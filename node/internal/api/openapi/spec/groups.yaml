@@ -101,6 +101,10 @@ components:
         cancelled:
           type: integer
           description: The members and later jobs that this request has ended, on the nodes that have responded.
+        skipped:
+          type: array
+          description: The nodes and regions that may still run jobs of the group, until they get its cancellation.
+          items: {type: string}
     GroupResults:
       type: object
       required: [group, total, completed, failed, jobs]

@@ -35,8 +35,9 @@ export function cancelGroupButton({ group, user_id }) {
     submit: "Cancel group",
     danger: true,
     action: async () => {
-      const { cancelled } = await postPage(`${path(group)}/cancel`, { user_id });
-      return `${plural(cancelled, "job")} cancelled.`;
+      const { cancelled, skipped } = await postPage(`${path(group)}/cancel`, { user_id });
+      const away = skipped ? ` Jobs may still run at ${skipped.join(", ")}, until the cancellation arrives there.` : "";
+      return `${plural(cancelled, "job")} cancelled.${away}`;
     },
   });
   return h("button", { class: "danger", "data-key": "Cancel group", onclick }, "Cancel group");
