@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
@@ -11,7 +12,6 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/groups"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
-	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
@@ -57,12 +57,11 @@ func (w *groupWiring) build(context.Context) error {
 }
 
 func (w *groupWiring) newPeers(local *groups.Service) *fleetjobs.GroupPeers {
-	p := &fleetjobs.GroupPeers{Local: local, Peers: &w.peers.fanout, AbsenceOf: w.absenceOf, Moving: w.movesJobs}
+	p := &fleetjobs.GroupPeers{
+		Local: local, Peers: &w.peers.fanout, Regions: w.peers.regions, Judge: w.judge, Moving: w.movesJobs,
+	}
 	if w.peers.cluster != nil {
 		p.Members = w.peers.cluster
-	}
-	if w.peers.regions != nil {
-		p.Regions = exchange.Regions{Router: w.peers.regions}
 	}
 	return p
 }
@@ -76,17 +75,31 @@ func (w *groupWiring) movesJobs() bool {
 	return (w.api.MovesJobs != nil && w.api.MovesJobs()) || (w.peers.failover != nil && w.peers.failover.Moving())
 }
 
-func (w *groupWiring) absenceOf(id string, tenant uint64) fleetjobs.Absence {
-	e := w.peers.census.Member(id)
-	switch {
-	case e.Has(census.TakenOver | census.Released):
-		return fleetjobs.Replaced
-	case !e.MayHold(census.Work) && !slices.Contains(w.peers.otherMembers().PeerIDs(), id):
-		return fleetjobs.Unlikely // it has stopped without work, and has copied its recent results first
-	case w.peers.keys != nil && !w.peers.keys.CanHold(id, tenant):
-		return fleetjobs.Unlikely
+// refusalTimeout is how long a member's port may take to refuse a connection.
+const refusalTimeout = 100 * time.Millisecond
+
+// judge implements fleetjobs.GroupPeers.Judge.
+func (w *groupWiring) judge(ctx context.Context, id string) func(tenant uint64) fleetjobs.Absence {
+	e, keys := w.peers.census.Member(id), w.peers.keys
+	hasStopped := sync.OnceValue(func() bool {
+		ctx, cancel := context.WithTimeout(ctx, refusalTimeout)
+		defer cancel()
+		return keys.Gone(id) || w.peers.census.Refuses(ctx, id)
+	})
+	listed := slices.Contains(w.peers.otherMembers().PeerIDs(), id)
+	return func(tenant uint64) fleetjobs.Absence {
+		switch {
+		case e.Has(census.TakenOver | census.Released):
+			return fleetjobs.Replaced
+		case !e.MayHold(census.Work) && !listed:
+			return fleetjobs.Unlikely // it has stopped without work, and has copied its recent results first
+		case keys == nil || keys.CanHold(id, tenant):
+			return fleetjobs.Possible
+		case hasStopped():
+			return fleetjobs.Unlikely
+		}
+		return fleetjobs.CutOff
 	}
-	return fleetjobs.Possible
 }
 
 // checkPeers returns a fault while a node of v0.13.0 responds. A job could be passed to it, and it would ignore the

@@ -78,6 +78,31 @@ func (rt *Router) probeAll(ctx context.Context) {
 	probes.Wait()
 }
 
+// Recheck probes the nodes of a region of which none responds, and returns with the outcome. A node that has just
+// restarted would otherwise stay out of use until its next probe. Recheck skips the silent ones, which would delay it.
+func (rt *Router) Recheck(ctx context.Context, region string) {
+	var probes sync.WaitGroup
+	for _, n := range rt.table.failingAtOnce(region) {
+		probes.Go(func() { _ = rt.probe(ctx, n, rt.transport.RoundTrip) }) // the node stays down
+	}
+	probes.Wait()
+}
+
+// failingAtOnce returns the nodes of a region whose latest probes have failed without a timeout, unless one responds.
+func (t *table) failingAtOnce(region string) (nodes []nodeAddr) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, e := range t.regions[region] {
+		switch {
+		case e.responds():
+			return nil
+		case !e.hidden && !e.unlisted && !e.silent():
+			nodes = append(nodes, nodeAddr{region, e.url})
+		}
+	}
+	return nodes
+}
+
 // backgroundProbe makes a probe that the table has asked for. A timeout is left to the heartbeat, which can tell it from
 // a pause of this node. Any other failure ends the node's silence: one that drains or has closed its listener still
 // finishes its open requests.

@@ -17,8 +17,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/groups"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/cborcodec"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
+	"github.com/aquifer-fleet/aquifer/redirect"
 )
 
 // GroupsPath is where a node serves a groupRequest.
@@ -57,6 +59,8 @@ const (
 	Replaced Absence = iota
 	// Unlikely means that it has no unfinished job of the user. It delays a group only if that lacks known members.
 	Unlikely
+	// CutOff is Unlikely, except that it may run, and accept jobs of any user. It delays the followers of its own region.
+	CutOff
 	// Possible means that it may have unfinished jobs of the user.
 	Possible
 )
@@ -66,9 +70,10 @@ type GroupPeers struct {
 	Local *groups.Service
 	Peers *fanout.Peers
 	// Members is nil without a cluster, and Regions without other regions.
-	Members, Regions Poster
-	// AbsenceOf judges a member that does not respond. tenant is groups.Ref.Tenant.
-	AbsenceOf func(id string, tenant uint64) Absence
+	Members Poster
+	Regions *redirect.Router
+	// Judge returns the absence of a member that does not respond, for each groups.Ref.Tenant.
+	Judge func(ctx context.Context, id string) func(tenant uint64) Absence
 	// Moving reports whether a job may have just left this node or its region.
 	Moving func() bool
 
@@ -124,20 +129,23 @@ func (p *GroupPeers) search(ctx context.Context, scope fanout.Scope, queries []g
 	for name, got := range result.Regions {
 		add(groups.Peer{Region: name}, got)
 	}
-	for i, q := range queries {
-		v := &views[i]
-		v.Moving = v.Moving || p.Moving()
-		for _, m := range result.Missing {
-			absence := Unlikely // a region delays only the groups that are known to have members there
-			if m.Node != "" {
-				absence = p.AbsenceOf(m.Node, q.Group.Tenant)
-			}
-			switch absence {
-			case Possible:
-				v.Absent = append(v.Absent, m.String())
-			case Unlikely:
-				v.Silent = append(v.Silent, m.String())
-			case Replaced:
+	for i := range views {
+		views[i].Moving = views[i].Moving || p.Moving()
+	}
+	for _, m := range result.Missing {
+		// A region delays only the groups that are known to have members there.
+		absenceFor := func(uint64) Absence { return Unlikely }
+		if m.Node != "" {
+			absenceFor = p.Judge(ctx, m.Node)
+		}
+		for i, q := range queries {
+			absence := absenceFor(q.Group.Tenant)
+			switch {
+			case absence == Replaced:
+			case absence == Possible, absence == CutOff && scope == fanout.Fleet:
+				views[i].Absent = append(views[i].Absent, m.String())
+			default:
+				views[i].Silent = append(views[i].Silent, m.String())
 			}
 		}
 	}
@@ -179,7 +187,8 @@ func (p *GroupPeers) post(ctx context.Context, to groups.Peer, q groupRequest, r
 	via, id := p.Members, to.Node
 	q.Scope = fanout.Node
 	if to.Region != "" {
-		via, id = p.Regions, to.Region
+		p.Regions.Recheck(ctx, to.Region)
+		via, id = exchange.Regions{Router: p.Regions}, to.Region
 		q.Scope = fanout.Region
 	}
 	return via.PostAndRead(ctx, id, GroupsPath, cborcodec.Encode(q), func(status int, body io.Reader) error {

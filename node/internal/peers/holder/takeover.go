@@ -64,7 +64,11 @@ type takeover struct {
 // takeOverAll runs an automatic takeover to its end.
 func (s *Service) takeOverAll(ctx context.Context, node string, q takeoverRequest) {
 	_, err := s.takeOver(ctx, node, q, func() bool { return true })
-	if err == nil || errors.Is(err, errRunning) || ctx.Err() != nil {
+	if err == nil || ctx.Err() != nil {
+		return
+	}
+	defer ctxtime.Sleep(ctx, s.replicator.Interval()) // the survey that the failure has woken would retry at once
+	if errors.Is(err, errRunning) {
 		return
 	}
 	if _, ok := s.failureLog.Allow(time.Minute); ok {

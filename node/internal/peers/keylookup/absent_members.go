@@ -70,6 +70,12 @@ func (p *peer) presence() presence {
 // givenUp reports whether order keys no longer wait for a member.
 func (s *Service) givenUp(p *peer) bool { return p.presence().retired || s.gone(p) }
 
+// Gone is gone for the member with an ID.
+func (s *Service) Gone(id string) bool {
+	p := s.find(id)
+	return p != nil && s.gone(p)
+}
+
 // gone reports whether a member is absent, and no longer expected back.
 func (s *Service) gone(p *peer) bool {
 	at := p.presence()
