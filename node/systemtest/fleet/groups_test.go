@@ -43,6 +43,34 @@ func TestGroupSurvivesATakeoverAfterItsFirstMembersWouldHaveExpired(t *testing.T
 	}, fixture.Takes(100, 30), func(c *node.Config) { c.CompletedTTLSeconds = 300 })
 }
 
+func TestGroupWaitsForANodeThatIsCutOff(t *testing.T) {
+	fixture.RunCluster(t, "gossip", 2, func(t *testing.T, r *fixture.Cluster) {
+		owner, other := r.Nodes[0], r.Nodes[1]
+		a := fixture.NewAssistant(t, r.Fleet, r.Target, r.TenantOf(owner))
+		<-time.After(10 * time.Second)
+		r.Cut(other, true)
+		<-time.After(15 * time.Second)
+		a.Submit(other, a.Job("search", "q1", ""))
+		a.Submit(owner, a.Job("answer", "", "q1"))
+		a.WantNoCall(10*time.Second, "answer")
+		r.Cut(other, false)
+		a.WantResults(time.Minute, "answer", "search")
+		<-time.After(15 * time.Second) // a probe of the gossip from the time of the cut must end first
+	}, fixture.Takes(100, 30), fixture.WithoutCopies)
+}
+
+func TestGroupFindsARegionThatHasJustRestarted(t *testing.T) {
+	fixture.InRegions(t, []string{"ord", "ams"}, fixture.Takes(100, 30), func(t *testing.T, g *fixture.Regional) {
+		a, ord, ams := fixture.NewAssistant(t, g.Fleet, g.Target, "ada"), g.Nodes["ord"], g.Nodes["ams"]
+		ams.Kill(nodetest.ProcessDeath)
+		<-time.After(5 * time.Second)
+		ams.Start()
+		a.Submit(ams, a.Job("slow", "q1", ""))
+		a.Submit(ord, a.Job("answer", "", "q1"))
+		a.WantResults(2*time.Minute, "answer", "slow")
+	})
+}
+
 func inTwoRegions(t *testing.T, test func(g *fixture.Regional, a fixture.Assistant, ord, ams *nodetest.Node)) {
 	t.Helper()
 	fixture.InRegions(t, []string{"ord", "ams-1", "ams-2"}, fixture.Takes(100, 30), func(t *testing.T, g *fixture.Regional) {
@@ -73,8 +101,8 @@ func TestCancelledGroupEndsInARegionThatWasAwayForHours(t *testing.T) {
 		a.Submit(ord, a.Job("delayed", "q1", "", fixture.DelayedBy(time.Minute)), a.Job("summary", "q2", "q1"))
 		a.Submit(ams, a.Job("answer", "", "q2"))
 		ord.Kill(nodetest.ProcessDeath)
-		if _, err := ams.Client().CancelGroup(g.T.Context(), "ada", "q1"); err != nil {
-			g.T.Fatal(err)
+		if got, err := ams.Client().CancelGroup(g.T.Context(), "ada", "q1"); err != nil || len(got.Skipped) != 1 {
+			g.T.Fatalf("got %+v (%v), want the region as skipped", got, err)
 		}
 		for _, n := range []*nodetest.Node{ams, g.Nodes["ams-2"]} { // an idle node makes the hours slow
 			n.Kill(nodetest.PowerCut)

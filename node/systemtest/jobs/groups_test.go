@@ -113,11 +113,68 @@ func TestCancelledGroupStartsNoLaterStage(t *testing.T) {
 	}, fixture.Takes(100, 10))
 }
 
+func TestCancellationPassesAFinishedStage(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		a := assistantOf(s)
+		a.Submit(s.Node, a.Job("search", "q1", ""), a.Job("summary", "q2", "q1"), a.Job("slow-draft", "q3", "q2"))
+		a.Submit(s.Node, a.Job("publish", "", "q3"))
+		a.WantResults(time.Second, "slow-draft", "summary")
+		if got, err := s.Node.Client().CancelGroup(t.Context(), "ada", "q1"); err != nil || got.Cancelled != 2 {
+			t.Errorf("got %+v, %v", got, err)
+		}
+		a.WantNoCall(2*time.Minute, "publish")
+	}, fixture.Takes(100, 10))
+}
+
+func TestFilterRedrivesMembersBeforeTheJobsAfterThem(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		a := assistantOf(s)
+		s.Target.Answer(func(nodetest.Request) nodetest.Reply { return nodetest.Status(401) })
+		a.Submit(s.Node, a.Job("slow", "q1", ""), a.Job("answer", "", "q1"))
+		<-time.After(time.Second)
+		s.Ended(a.Submit(s.Node, a.Job("slow-child", "q1", "")))
+		assistantOf(s)
+		for cursor := "start"; cursor != ""; <-time.After(time.Second) {
+			var page struct {
+				Next string `json:"next_cursor"`
+			}
+			_, body := s.Ask("POST", "/jobs/redrive?user_id=ada&limit=1&cursor="+strings.TrimPrefix(cursor, "start"), "")
+			if err := json.Unmarshal([]byte(body), &page); err != nil {
+				t.Fatal(err)
+			}
+			cursor = page.Next
+		}
+		<-time.After(2 * time.Minute)
+		if calls := a.Calls("answer"); len(calls) != 2 || !strings.Contains(string(calls[1].Body), `"completed":2`) {
+			t.Errorf("got %d calls, the last with %s", len(calls), calls[len(calls)-1].Body)
+		}
+	}, fixture.Takes(100, 10))
+}
+
+func TestRerunCountsTheMembersThatHaveExpired(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		a := assistantOf(s)
+		s.Target.Answer(func(q nodetest.Request) nodetest.Reply {
+			return map[string]nodetest.Reply{"/answer": nodetest.Status(401)}[q.Path]
+		})
+		answer := a.Submit(s.Node, a.Job("search", "q1", ""), a.Job("answer", "", "q1"))
+		<-time.After(time.Minute)
+		s.WantRedrive(answer, 201, "")
+		<-time.After(time.Second)
+		const want = `{"group":"q1","total":1,"completed":0,"failed":1,"missing":1,"jobs":[]}`
+		if calls := a.Calls("answer"); string(calls[len(calls)-1].Body) != want {
+			t.Errorf("got %s, want %s", calls[len(calls)-1].Body, want)
+		}
+	}, func(c *node.Config) { c.CompletedTTLSeconds = 20 })
+}
+
 func TestBulkSubmissionRejectsTheJobsAfterAnIncompleteGroup(t *testing.T) {
 	invalid := func(sub *client.Submission) { sub.URL = "nowhere" }
 	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
 		a := assistantOf(s)
+		s.Ended(a.Submit(s.Node, a.Job("cached", "", "")))
 		body, _ := json.Marshal(map[string]any{"jobs": []client.Submission{
+			a.Job("cached", "q4", ""), a.Job("reuse", "", "q4"),
 			a.Job("first", "", "q0"), a.Job("slow0", "q0", ""),
 			a.Job("invalid", "q1", "", invalid), a.Job("summary", "q2", "q1"), a.Job("report", "", "q2"),
 			a.Job("slow1", "q3", ""), a.Job("slow2", "q3", ""), a.Job("answer", "", "q3"),
@@ -131,7 +188,7 @@ func TestBulkSubmissionRejectsTheJobsAfterAnIncompleteGroup(t *testing.T) {
 		if err := json.Unmarshal([]byte(response), &got); err != nil {
 			t.Fatal(err)
 		}
-		if statuses := fmt.Sprint(got.Results); statuses != "[{201} {201} {400} {400} {400} {201} {429} {503}]" {
+		if statuses := fmt.Sprint(got.Results); statuses != "[{200} {400} {201} {201} {400} {400} {400} {201} {429} {503}]" {
 			t.Errorf("got %s", response)
 		}
 		a.WantResults(5*time.Minute, "first", "slow0")

@@ -4,6 +4,7 @@ import (
 	"encoding/json/v2"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -71,6 +73,31 @@ func TestSpoolJoinsReportsThatArriveInAnyOrderAndPieces(t *testing.T) {
 	}
 	if _, err := s.join(resultsHead{}, []Member{{ID: job.ID{99}}}); err == nil {
 		t.Error("got results that lack a member")
+	}
+}
+
+func TestCancelWavesBeginWithTheLastStage(t *testing.T) {
+	jobs := []Link{
+		{Group: "q1"}, {Group: "q2", After: "q1", Parked: true}, {After: "q2", Parked: true}, {Parked: true},
+		{User: "bob", After: "q2"}, {Group: "a", After: "b"}, {Group: "b", After: "a"},
+	}
+	if got := fmt.Sprint(CancelWaves(jobs[:5])); got != "[[2] [1] [3] [0 4]]" {
+		t.Errorf("got %s", got)
+	}
+	if got := CancelWaves(jobs[5:]); len(slices.Concat(got...)) != 2 {
+		t.Errorf("got %v for a cycle", got)
+	}
+}
+
+func TestOnlyLargeGroupsLoseTheirLeasesInAFullStore(t *testing.T) {
+	s := &Service{leases: make(map[job.GroupHash]lease), failures: ratelog.NewAlarm(slog.New(slog.DiscardHandler), "")}
+	s.StoreLimit = func() int64 { return 200 }
+	var got []bool
+	for _, l := range [][2]int64{{1, 95}, {2, 10}, {1, 95}, {2, 10}, {1, 60}} {
+		got = append(got, s.admitLease(t.Context(), job.GroupHash{byte(l[0])}, lease{bytes: l[1]}))
+	}
+	if want := []bool{true, true, false, true, true}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

@@ -23,9 +23,16 @@ func (r *Replicator) CopyEarly(ctx context.Context, s *job.Snapshot, claim early
 		return nil
 	}
 	h := store.Handed{Job: s.Job, State: s.State}
-	c, _, _ := r.beginInsert(context.WithoutCancel(ctx), h, true, arg)
+	c, _, _ := r.beginInsert(context.WithoutCancel(ctx), h, r.shared != nil, arg)
 	if ticket.Leave(bulk.Copy); c == nil { // the insert reports why
 		return nil
+	}
+	if !c.decides { // the insert waits for the holder, and only as long as for a single job
+		in.early.Store(id, c)
+		return &earlycopy.Copy{Delete: func() {
+			c.await()
+			r.dropEarly(ctx, id)
+		}}
 	}
 	if c.await(); c.outcome == outcomeUnclaimed || c.outcome == outcomeApart {
 		in.claimsApart.CompareAndSwap(false, c.outcome == outcomeApart)
@@ -41,10 +48,16 @@ func (r *Replicator) CopyEarly(ctx context.Context, s *job.Snapshot, claim early
 		if claimed { // otherwise the job may be the duplicate of one that has the claim
 			r.withdraw(c, h)
 		}
-		in.takeEarly(id).unlock()
-		r.markChanged(id)
-		r.awaitDeletion(ctx, c)
+		r.dropEarly(ctx, id)
 	}}
+}
+
+// dropEarly deletes the copy that CopyEarly has sent for a job that is not stored. The reply must have arrived.
+func (r *Replicator) dropEarly(ctx context.Context, id job.ID) {
+	c := r.inserter.takeEarly(id)
+	c.unlock()
+	r.markChanged(id)
+	r.awaitDeletion(ctx, c)
 }
 
 // takeEarly returns the copy that CopyEarly has sent for a job, or nil.

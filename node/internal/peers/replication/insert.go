@@ -109,7 +109,7 @@ func (r *Replicator) insert(
 			r.awaitDeletion(ctx, c)
 		}
 	}()
-	if c.decides {
+	if c.decides || demanded {
 		if holder, err := r.awaitDecision(ctx, c, h, demanded); holder != nil || err != nil {
 			return store.Inserted{Holder: holder}, err
 		}
