@@ -21,7 +21,7 @@ const (
 	DeadlineExceeded  ErrorClass = "execution_deadline_exceeded" // the job's deadline passed before it was sent
 	CrashedWorker     ErrorClass = "crashed_worker"              // a crash or a shutdown of the node interrupted the attempt
 	Cancelled         ErrorClass = "cancelled"                   // a client cancelled the job during the attempt
-	GroupUnavailable  ErrorClass = "group_unavailable"           // the results of the group that the job runs after could not be read
+	GroupUnavailable  ErrorClass = "group_unavailable"           // the results of the job's group could not be read
 	Internal          ErrorClass = "internal"                    // a bug in the node
 )
 

@@ -20,8 +20,8 @@ type Grouper interface {
 	FollowersOf(ctx context.Context, group job.GroupHash) ([]job.ID, error)
 	// Followers iterates over the unfinished jobs that have job.Request.After.
 	Followers(ctx context.Context) iter.Seq2[job.ID, error]
-	// Retain applies job.State.RetainedUntil to ended jobs, even if they have expired. It skips a job that is missing or
-	// offered to a peer. The ids must be distinct.
+	// Retain applies job.State.RetainedUntil to ended jobs, even if they have expired. It skips a job that is
+	// missing or offered to a peer. The ids must be distinct.
 	Retain(ctx context.Context, ids []job.ID, until time.Time) error
 }
 

@@ -96,7 +96,8 @@ func Routes(c Config) []mux.Route {
 			Handler: http.HandlerFunc(h.webSocket),
 		},
 	}
-	return slices.Concat(all, h.groupRoutes(), h.probeRoutes(), h.peerRoutes(), h.optionalRoutes(), h.batchRoutes(), h.l8Routes())
+	return slices.Concat(
+		all, h.groupRoutes(), h.probeRoutes(), h.peerRoutes(), h.optionalRoutes(), h.batchRoutes(), h.l8Routes())
 }
 
 func (h *handler) newJobService() *fleetjobs.Service {

@@ -22,8 +22,8 @@ type Groups interface {
 	Results(ctx context.Context, j *job.Job) (_ *io.SectionReader, done func(), _ error)
 }
 
-// attachResults makes the results of a group the body of the run's call, and returns the function that frees them. If it
-// returns nil, the attempt has failed. That uses no retry, and says nothing about the target.
+// attachResults makes the results of a group the body of the run's call, and returns the function that frees them.
+// If it returns nil, the attempt has failed. That uses no retry, and says nothing about the target.
 func (w *Worker) attachResults(run *jobRun) (done func()) {
 	began := time.Now()
 	body, done, err := w.Groups.Results(run, run.Job)

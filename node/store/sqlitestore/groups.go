@@ -64,7 +64,8 @@ func (s *Store) Members(ctx context.Context, group job.GroupHash) ([]store.Group
 // FollowersOf implements store.Grouper.
 func (s *Store) FollowersOf(ctx context.Context, group job.GroupHash) ([]job.ID, error) {
 	return read(ctx, s, func(db *database) ([]job.ID, error) {
-		return selectAll(db, idColumn, `SELECT id FROM grouped WHERE group_hash = ? AND follows = 1 ORDER BY id`, group[:])
+		return selectAll(db, idColumn,
+			`SELECT id FROM grouped WHERE group_hash = ? AND follows = 1 ORDER BY id`, group[:])
 	})
 }
 

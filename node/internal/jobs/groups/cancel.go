@@ -238,6 +238,9 @@ func (a *Applied) Add(other Applied) {
 func (s *Service) Apply(ctx context.Context, marks []Mark) (a Applied, err error) {
 	var jobs map[job.ID]bool
 	a.Marks, jobs, err = s.plan(ctx, marks)
+	if len(jobs) > 0 {
+		defer s.postponeSweeps(a.Marks)()
+	}
 	s.mark(a.Marks...)
 	if len(jobs) > 0 {
 		_ = s.Table.Save(ctx) // on a full disk, the jobs must stop all the same
@@ -257,6 +260,35 @@ func (s *Service) Apply(ctx context.Context, marks []Mark) (a Applied, err error
 		a.Missed = []string{s.Table.Self().ID}
 	}
 	return a, err
+}
+
+// postponeSweeps keeps the sweeps of marks from repeating an Apply that is still cancelling their jobs. After done,
+// they find only the jobs that have come meanwhile.
+func (s *Service) postponeSweeps(marks []Mark) (done func()) {
+	add := func(n int) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, m := range marks {
+			s.applying[m.key()] += n
+			if s.applying[m.key()] == 0 {
+				delete(s.applying, m.key())
+			}
+		}
+		chans.Notify(s.due)
+	}
+	add(1)
+	return func() { add(-1) }
+}
+
+// takeUnswept removes and returns the marks whose sweeps are due. The caller must hold mu.
+func (s *Service) takeUnswept() (marks []Mark) {
+	for key, m := range s.unswept {
+		if s.applying[key] == 0 {
+			marks = append(marks, m)
+			delete(s.unswept, key)
+		}
+	}
+	return marks
 }
 
 func (s *Service) cancelIfUnfinished(ctx context.Context, id job.ID) error {

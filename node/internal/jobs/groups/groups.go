@@ -96,11 +96,14 @@ type Service struct {
 	groups map[job.GroupHash]*group
 	ready  []*group // those that wait for a check
 	polled int      // the groups with a timer
+
 	leases map[job.GroupHash]lease
 	leased int64 // the sum of their bytes
+
+	unswept  map[string]Mark // the marks that this node has yet to apply, by their keys
+	applying map[string]int  // counts the running calls of Apply for each key
 	// cancellations has, by tenant, when the hour of each group that this node has cancelled ends, in that order.
 	cancellations map[uint64][]time.Time
-	unswept       map[string]Mark // the marks that this node has yet to apply, by their keys
 }
 
 // group is the record of a group that has followers or watchers on this node.
@@ -140,8 +143,9 @@ const (
 // New returns a Service that follows the table. It changes no job before Run, and the table must not run before New.
 func New(c Config) *Service {
 	s := &Service{
-		Config: c, failures: ratelog.NewAlarm(c.Logger, "cannot update the jobs of a group"), due: make(chan struct{}, 1),
-		groups: make(map[job.GroupHash]*group), unswept: make(map[string]Mark),
+		Config: c, failures: ratelog.NewAlarm(c.Logger, "cannot update the jobs of a group"),
+		due: make(chan struct{}, 1), groups: make(map[job.GroupHash]*group),
+		unswept: make(map[string]Mark), applying: make(map[string]int),
 		cancellations: make(map[uint64][]time.Time), leases: make(map[job.GroupHash]lease),
 	}
 	c.Table.Watch(markKind, s.addMarks)

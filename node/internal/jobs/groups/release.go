@@ -41,11 +41,11 @@ func (s *Service) Run(ctx context.Context) error {
 	defer func() { _ = checks.Wait() }() // they return no error
 	for chans.Await(ctx, s.due) {
 		s.mu.Lock()
-		ready, unswept := s.ready, s.unswept
-		s.ready, s.unswept = nil, make(map[string]Mark)
+		ready, unswept := s.ready, s.takeUnswept()
+		s.ready = nil
 		s.mu.Unlock()
 		if len(unswept) > 0 {
-			running.Go(func() { s.sweep(ctx, slices.Collect(maps.Values(unswept))) })
+			running.Go(func() { s.sweep(ctx, unswept) })
 		}
 		for _, g := range ready {
 			checks.Go(func() error {

@@ -22,7 +22,7 @@ type lease struct {
 }
 
 // errNoRoom is logged for a group whose members are left to expire.
-var errNoRoom = errors.New("the members that jobs wait for take over half of the store, so those of a large group expire")
+var errNoRoom = errors.New("awaited members take over half of the store, so those of a large group expire")
 
 // retainRounds is how many times in a minimum retention the followers renew the lease. Each lease covers two rounds.
 const retainRounds = 4
@@ -76,7 +76,9 @@ func (s *Service) members(ctx context.Context, q Query) ([]Member, error) {
 			oldest = max(oldest, now.Sub(time.UnixMilli(m.EndedAt)))
 		}
 		size += m.Bytes
-		members = append(members, Member{ID: m.ID, Key: m.Key, Status: m.Status, Redriven: m.Redriven, Deadline: m.Deadline})
+		members = append(members, Member{
+			ID: m.ID, Key: m.Key, Status: m.Status, Redriven: m.Redriven, Deadline: m.Deadline,
+		})
 	}
 	// The lease grows with the wait, so a member is rewritten only a few times in a day.
 	until := now.Add(2*q.RetainFor + oldest/retainRounds)

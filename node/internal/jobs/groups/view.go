@@ -44,8 +44,8 @@ type View struct {
 	Marks   []Mark   `cbor:"2,keyasint,omitempty"`
 	// Known includes what the followers on those nodes have seen earlier.
 	Known job.KnownMembers `cbor:"3,keyasint,omitzero"`
-	// Absent names the nodes that may have members, and have not reported them. Silent names the other nodes and regions
-	// that have not responded. Both are in the form of fanout.Missing.String.
+	// Absent names the nodes that may have members, and have not reported them. Silent names the other nodes and
+	// regions that have not responded. Both are in the form of fanout.Missing.String.
 	Absent []string `cbor:"4,keyasint,omitempty"`
 	Silent []string `cbor:"5,keyasint,omitempty"`
 	// Moving means that a job may have gone from one node to another while they were asked.
@@ -125,7 +125,9 @@ func count(members []Member) job.GroupCounts {
 // the merged members.
 func (v *View) checkComplete(found int) error {
 	knownThere := func(name string) bool {
-		return slices.ContainsFunc(v.Known.Regions, func(r string) bool { return fanout.Missing{Region: r}.String() == name })
+		return slices.ContainsFunc(v.Known.Regions, func(r string) bool {
+			return fanout.Missing{Region: r}.String() == name
+		})
 	}
 	var name string
 	switch i := slices.IndexFunc(v.Silent, knownThere); {
@@ -183,8 +185,8 @@ var errUnfinished = fault.New(fault.Unavailable, "the group has an unfinished me
 
 // settle returns a search in which all members have ended, or a fault. first is an earlier search.
 //
-// Nodes are not asked at one moment. A member may add a member to a node that has responded, and end before its own node
-// does. A job may also move that way. A second search finds such a job, so two in a row must agree.
+// Nodes are not asked at one moment. A member may add a member to a node that has responded, and end before its own
+// node does. A job may also move that way. A second search finds such a job, so two in a row must agree.
 func (s *Service) settle(ctx context.Context, q Query, first View) (View, error) {
 	c := count(first.merged())
 	if err := first.checkEnded(c); err != nil {

@@ -105,7 +105,8 @@ func cancelAll(jobs []Selected, cancel func(job.ID) error) []error {
 func linksOf(jobs []Selected) []groups.Link {
 	links := make([]groups.Link, len(jobs))
 	for i, j := range jobs {
-		links[i] = groups.Link{User: j.Summary.UserID, Group: j.Summary.Group, After: j.Summary.After, Parked: j.parked()}
+		v := &j.Summary
+		links[i] = groups.Link{User: v.UserID, Group: v.Group, After: v.After, Parked: j.parked()}
 	}
 	return links
 }

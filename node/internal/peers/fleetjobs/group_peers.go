@@ -59,7 +59,7 @@ const (
 	Replaced Absence = iota
 	// Unlikely means that it has no unfinished job of the user. It delays a group only if that lacks known members.
 	Unlikely
-	// CutOff is Unlikely, except that it may run, and accept jobs of any user. It delays the followers of its own region.
+	// CutOff is Unlikely, except that it may run, and accept jobs of any user. It delays its own region's followers.
 	CutOff
 	// Possible means that it may have unfinished jobs of the user.
 	Possible
