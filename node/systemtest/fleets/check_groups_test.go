@@ -51,9 +51,10 @@ func (c *checker) membersOf(s stage) []key {
 }
 
 // mayMissMember reports whether a run of a job after a group may lack a member, because that was lost with its disk, or
-// because no search can have seen it: its region was silent from the job's acceptance until the run.
+// because no search can have seen it: it was in another region, and silent from the job's acceptance until the run.
 func (c *checker) mayMissMember(story []event, accepted, r event) bool {
-	there := regionOf(story[len(story)-1].node)
+	acceptedAt := story[max(slices.IndexFunc(story, event.ok), 0)].node // a takeover may have run it elsewhere
+	there := regionOf(acceptedAt)
 	silences := func(f *fault) bool {
 		switch {
 		case f.at > accepted.end, there == regionOf(r.node):
@@ -61,7 +62,7 @@ func (c *checker) mayMissMember(story []event, accepted, r event) bool {
 		case oneOf(f.kind, sever, cutOff, lose):
 			return f.touches(there) || f.touches(r.node)
 		case slices.Contains(partitions, f.kind):
-			return f.touches(r.node) || (f.touches(there) && c.sizes[there] == 1)
+			return f.touches(r.node) || f.touches(acceptedAt)
 		}
 		// A node that has acknowledged the member after its return is not silent.
 		stops := slices.Contains(crashes, f.kind) || oneOf(f.kind, restart, rolling)
