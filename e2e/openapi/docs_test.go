@@ -21,7 +21,7 @@ const notAPI = ""
 // blockSchemas names the schema of each json or http block of a page, in order. Such a block has no command that names its route.
 var blockSchemas = map[string][]string{
 	"agents.md":             {notAPI, notAPI, notAPI, notAPI, "JSONRPCResponse"},
-	"jobs.md":               {"WebhookPayload"},
+	"jobs.md":               {"GroupResults", "WebhookPayload"},
 	"webhooks.md":           {"WebhookPayload", notAPI},
 	"websocket-protocol.md": {"ReplayGap"},
 	"websocket-gateway.md":  {"WebSocketHealth"},
