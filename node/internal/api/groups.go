@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
+// groupRoutes returns the routes of groups. They reject each request if the store has no index of groups.
 func (h *handler) groupRoutes() []mux.Route {
 	return []mux.Route{
 		h.forUsers("GET /groups/{name}", mux.UserParam, h.group),

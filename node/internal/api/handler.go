@@ -96,8 +96,7 @@ func Routes(c Config) []mux.Route {
 			Handler: http.HandlerFunc(h.webSocket),
 		},
 	}
-	return slices.Concat(
-		all, h.groupRoutes(), h.probeRoutes(), h.peerRoutes(), h.optionalRoutes(), h.batchRoutes(), h.l8Routes())
+	return slices.Concat(all, h.probeRoutes(), h.peerRoutes(), h.optionalRoutes(), h.batchRoutes(), h.l8Routes())
 }
 
 func (h *handler) newJobService() *fleetjobs.Service {
@@ -174,7 +173,7 @@ func (h *handler) optionalRoutes() (all []mux.Route) {
 	if h.Metrics != nil {
 		all = append(all, mux.Route{Pattern: "GET /metrics", Access: mux.Monitor, Handler: h.Metrics})
 	}
-	return all
+	return append(all, h.groupRoutes()...)
 }
 
 // declare returns a route whose requests are counted in the HTTP metrics. The route rejects user tokens.

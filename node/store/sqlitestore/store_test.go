@@ -20,7 +20,7 @@ func TestSyncLag(t *testing.T) {
 		if u := s.Usage(); u.SyncLag != time.Second || u.DiskLag != time.Second {
 			t.Errorf("before the background sync: %+v", u)
 		}
-		<-time.After(time.Minute)
+		<-time.After(2 * time.Minute) // the first purge writes after a minute, beside the first sync
 		if u := s.Usage(); u.SyncLag != 0 {
 			t.Errorf("after the background sync: %+v", u)
 		}
