@@ -132,7 +132,7 @@ func TestFilterRedrivesMembersBeforeTheJobsAfterThem(t *testing.T) {
 		s.Target.Answer(func(nodetest.Request) nodetest.Reply { return nodetest.Status(401) })
 		a.Submit(s.Node, a.Job("slow", "q1", ""), a.Job("answer", "", "q1"))
 		<-time.After(time.Second)
-		s.Ended(a.Submit(s.Node, a.Job("slow-child", "q1", "")))
+		s.Ended(a.Submit(s.Node, a.Job("child", "q1", "")))
 		assistantOf(s)
 		for cursor := "start"; cursor != ""; <-time.After(time.Second) {
 			var page struct {
