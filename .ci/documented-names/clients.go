@@ -43,7 +43,8 @@ func useSocketClient() error {
 	}
 	defer c.Close()
 	c.Rewind()
-	_ = client.Config{After: c.Cursor(), From: c.Cursor(), Last: 1, Inbox: true}
+	_ = client.Config{After: c.Cursor(), From: c.Cursor(), Last: 1, Inbox: true, Live: true}
+	_, _ = c.Cancel, protocol.TypeJob
 	ctx := context.Background()
 	if _, err := c.Send(ctx, client.Command{Payload: []byte(`{"text":"hello"}`)}); err != nil {
 		return err

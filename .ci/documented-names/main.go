@@ -116,6 +116,9 @@ func runJob(ctx context.Context, c *client.Client, api, key string) error {
 var (
 	_ func(*client.Client, context.Context, []client.Submission) ([]client.BatchResult, error) = (*client.Client).SubmitBatch
 	_ func(*client.Client, context.Context, string) (client.Receipt, error)                    = (*client.Client).Redrive
+	_ func(*client.Client, context.Context, string, string) (client.GroupCounts, error)        = (*client.Client).Group
+	_ func(*client.Client, context.Context, string, string) (client.GroupCancellation, error)  = (*client.Client).CancelGroup
+	_                                                                                          = client.Submission{Group: "q2", After: "q1"}
 	_ func(*client.Client, context.Context, string) error                                      = (*client.Client).RedriveWebhook
 
 	_ func(*client.Client, context.Context, string) (client.Job, error)                                                  = (*client.Client).Get

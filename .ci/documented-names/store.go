@@ -23,6 +23,7 @@ func openStore(ctx context.Context, o node.StoreOptions) (store.Store, error) {
 
 var (
 	_               = []func(*testing.T, storetest.Opener){storetest.Run, storetest.RunLedger}
+	_               = []store.Grouper{(*pebblestore.Store)(nil), (*sqlitestore.Store)(nil)}
 	_               = []options{(*pebblestore.Store)(nil), (*sqlitestore.Store)(nil)}
 	_ redirect.Pins = pins(nil)
 
