@@ -2,6 +2,7 @@ package sessions_test
 
 import (
 	"bufio"
+	"bytes"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -61,7 +62,12 @@ func (tl *tools) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		tl.lastEnd.Store(time.Now().UnixNano())
 		tl.open.Add(-1)
 	}()
-	resp, err := http.Post("http://"+tl.app+r.RequestURI, r.Header.Get("Content-Type"), r.Body)
+	body, err := io.ReadAll(r.Body) // The app needs a Content-Length, as a node sends it.
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	resp, err := http.Post("http://"+tl.app+r.RequestURI, r.Header.Get("Content-Type"), bytes.NewReader(body))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 		return
