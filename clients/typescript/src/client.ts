@@ -1,4 +1,5 @@
 import { Backoff } from "./backoff.ts";
+import { receiptsOf } from "./batch.ts";
 import { AquiferError, checkStatus, SkippedNodesError } from "./error.ts";
 import type {
   GroupCancellation,
@@ -13,12 +14,12 @@ import type {
   UserDeletion,
 } from "./job.ts";
 import { type MapOptions, Mapper } from "./map.ts";
-import { OwnerCache } from "./owners.ts";
 import { persist, resumable } from "./resume.ts";
 import { Semaphore } from "./semaphore.ts";
 import type { Appended, SessionMessage, SessionName } from "./session-name.ts";
 import { parseEvents } from "./sse.ts";
 import { chunks, endsWithin, onAbort, watchedJSON } from "./stream.ts";
+import { Submitter } from "./submit.ts";
 import { Waits } from "./wait.ts";
 import type { WaitApi } from "./wait-page.ts";
 import { Watchdog } from "./watchdog.ts";
@@ -54,12 +55,6 @@ export interface GroupOptions extends CallOptions {
   user_id?: string | number | undefined;
 }
 
-interface BatchResult {
-  http_status: number;
-  response: unknown;
-  retry_after_seconds?: number;
-}
-
 interface Page {
   jobs?: Job[];
   cancelled?: string[];
@@ -80,7 +75,9 @@ interface Page {
 export class Client {
   readonly #base: string;
   readonly #options: ClientOptions;
-  readonly #owners = new OwnerCache();
+  readonly #submitter = new Submitter((path, body, headers, signal) =>
+    this.#send("POST", path, { headers, signal }, body),
+  );
   readonly #short = new Semaphore(MAX_SHORT);
   readonly #waits: Waits;
   readonly #gateway = { longestMs: Number.POSITIVE_INFINITY };
@@ -96,10 +93,9 @@ export class Client {
     this.#waits = new Waits(this.#waitApi(undefined), options.reconnectTimeoutMs);
   }
 
-  /** Submits a job. The node has stored it when the result resolves. */
+  /** Submits a job. The node has stored it when the result resolves. Many concurrent calls share their requests. */
   async submit(job: Submission, options: CallOptions = {}): Promise<Receipt> {
-    const send = (headers: Record<string, string>) => this.#send("POST", "/jobs", { ...options, headers }, job);
-    return this.#owners.submit(job, options.headers ?? {}, send);
+    return this.#submitter.submit(job, options.headers, options.signal);
   }
 
   /**
@@ -345,8 +341,8 @@ export class Client {
   }
 
   /** Sends a short request, once a connection is free. */
-  #send(method: string, path: string, options: CallOptions, json?: object): Promise<Response> {
-    const body = json && JSON.stringify(json); // the caller may change it meanwhile
+  #send(method: string, path: string, options: CallOptions, json?: object | string): Promise<Response> {
+    const body = json && (typeof json === "string" ? json : JSON.stringify(json)); // the caller may change it meanwhile
     return this.#short.run(() => this.#open(method, path, options, body), options.signal);
   }
 
@@ -363,12 +359,6 @@ export class Client {
 /** The node rejects an empty value. Dropping an undefined one instead would name another session. */
 function textsOf(name: SessionName): Record<string, string> {
   return Object.fromEntries(Object.entries(name).map(([field, value]) => [field, String(value ?? "")]));
-}
-
-function receiptsOf<T = Receipt>({ results }: { results: BatchResult[] }): (T | AquiferError)[] {
-  return results.map((r) =>
-    r.http_status < 300 ? (r.response as T) : new AquiferError(r.http_status, r.response, r.retry_after_seconds),
-  );
 }
 
 function jobPath(id: string): string {

@@ -1,5 +1,6 @@
 import { throwIfAborted } from "../../../websocket/js/react-native.mjs";
 import { type Backoff, DEFAULT_TIMEOUT_MS, outage, sleep } from "./backoff.ts";
+import { batchBody } from "./batch.ts";
 import { AquiferError, MapError } from "./error.ts";
 import type { Job, Receipt, Submission } from "./job.ts";
 import { Spool } from "./spool.ts";
@@ -177,7 +178,7 @@ export class Mapper {
     const batch = this.#unsent.slice(0, this.#batchJobs);
     let results: (Receipt | AquiferError)[];
     try {
-      results = await this.#api.batch(`{"jobs":[${batch.map((job) => job.text).join(",")}]}`);
+      results = await this.#api.batch(batchBody(batch));
     } catch (error) {
       throwIfAborted(this.#options.signal);
       if (!(error instanceof AquiferError && error.status === 413)) return this.#postpone([error]);

@@ -7,27 +7,40 @@ const TTL_MS = 60_000;
 // The number of users at which the cache is emptied.
 const MAX_USERS = 10_000;
 
-type HeaderMap = Record<string, string>;
+export type HeaderMap = Record<string, string>;
+type Send<T> = (headers: HeaderMap) => Promise<T>;
+
+/** Returns the user whose owner gets the job: "" if the token supplies it, and undefined for a shared idempotency key. */
+export function userOf(job: Submission): string | undefined {
+  return job.idempotency_scope === "shared" ? undefined : String(job.user_id ?? "");
+}
 
 /** Remembers the node that owns each user, so that a load balancer can send the user's jobs straight there. */
 export class OwnerCache {
-  // The user is empty if the token supplies it.
   readonly #byUser = new Map<string, { id: string; since: number }>();
 
   /** Calls `send` with the caller's headers and a hint, and returns the receipt. `send` must throw on failure. */
-  async submit(job: Submission, own: HeaderMap, send: (headers: HeaderMap) => Promise<Response>): Promise<Receipt> {
-    if (!mayHint(job, own)) return (await send(own)).json();
-    const user = String(job.user_id ?? "");
+  async submit(user: string | undefined, own: HeaderMap, send: Send<Response>): Promise<Receipt> {
+    if (user === undefined || !mayHint(own)) return (await send(own)).json();
     const hint = this.#lookup(user);
     let owner = "";
     try {
-      const response = await send(hint ? { ...own, ...Object.fromEntries(HINT_HEADERS.map((n) => [n, hint])) } : own);
+      const response = await send(withHint(own, hint));
       const receipt: Receipt = await response.json();
       owner = response.headers.get("X-Aquifer-Cluster-Owner") ?? "";
       return receipt;
     } finally {
       this.#update(user, hint, owner);
     }
+  }
+
+  /** Is `submit` for a batch of one user's jobs, whose response names no owner. */
+  async batch<T>(user: string | undefined, own: HeaderMap, send: Send<T>): Promise<T> {
+    if (user === undefined || !mayHint(own)) return send(own);
+    return send(withHint(own, this.#lookup(user))).catch((error) => {
+      this.#byUser.delete(user);
+      throw error;
+    });
   }
 
   #lookup(user: string): string {
@@ -46,9 +59,12 @@ export class OwnerCache {
   }
 }
 
-function mayHint(job: Submission, own: HeaderMap): boolean {
+function withHint(own: HeaderMap, hint: string): HeaderMap {
+  return hint ? { ...own, ...Object.fromEntries(HINT_HEADERS.map((name) => [name, hint])) } : own;
+}
+
+function mayHint(own: HeaderMap): boolean {
   // In a page or a web worker, a further header could fail the CORS preflight.
   if ("document" in globalThis || "WorkerGlobalScope" in globalThis) return false;
-  if (job.idempotency_scope === "shared") return false; // the owner of a shared key is not the user's
   return !Object.keys(own).some((name) => HINT_HEADERS.some((hint) => hint.toLowerCase() === name.toLowerCase()));
 }

@@ -123,7 +123,7 @@ test("short requests queue for a limited number of connections", async () => {
     return fetch(...request).finally(() => open--);
   };
   const limited = new Client(node, { token: TOKEN, fetch: counting });
-  await Promise.all(rows(endpoint(), 300).map((job) => limited.submit({ ...job, delay_ms: 3_600_000 })));
+  await Promise.all(rows(endpoint(), 300).map((job) => limited.batch([{ ...job, delay_ms: 3_600_000 }])));
   assert.equal(most, 128);
 });
 

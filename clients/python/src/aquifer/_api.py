@@ -55,8 +55,12 @@ class API:
         # The seconds for which a wait may be silent. read_page lowers it for a gateway that ends a wait early.
         self.longest_wait = (http.timeout.read or math.inf) / 2
 
-    def submit(self, job: Submission, durability: Durability | None) -> httpx2.Request:
-        return self._post("/jobs", encode_job(job), durability)
+    def submit(self, job: bytes, durability: Durability | None) -> httpx2.Request:
+        return self._post("/jobs", job, durability)
+
+    def has_hooks(self) -> bool:
+        """Report whether the caller's code changes each request, which may depend on its thread or task."""
+        return bool(self._http.auth or self._http.event_hooks["request"])
 
     def batch(self, jobs: Iterable[Submission], durability: Durability | None) -> httpx2.Request:
         return self.encoded_batch([encode_job(job) for job in jobs], durability)

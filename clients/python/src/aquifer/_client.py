@@ -26,7 +26,6 @@ from ._events import Event
 from ._follow import afollow, follow
 from ._map import DEFAULT_MAX_UNFINISHED, Map, MapProgress, Next, advance
 from ._map_input import AsyncInput, Input
-from ._owners import OwnerCache
 from ._pages import apaginate, paginate
 from ._response import AsyncJobResponse, JobResponse
 from ._retry import DEFAULT_PATIENCE
@@ -44,6 +43,7 @@ from ._schema import (
     UserDeletion,
 )
 from ._steps import AsyncSender, Sender
+from ._submit import AsyncSubmitter, Submitter
 from ._wait import Park, Waits
 
 _TIMEOUT = httpx2.Timeout(60.0, connect=5.0)
@@ -73,15 +73,16 @@ class Client:
     ) -> None:
         self._http = http_client or httpx2.Client(timeout=_TIMEOUT, limits=_LIMITS)
         self._api = API(self._http, base_url, token, patience)
-        self._owners = OwnerCache()
         self._sender = Sender(self._http)
+        self._submitter = Submitter(self._api, self._sender)
         self._waits = Waits(self._api)
 
     def submit(self, *, durability: Durability | None = None, **job: Unpack[Submission]) -> Receipt:
-        """Submit a job. It is safe to repeat after any error, because the key prevents a second job."""
-        request = self._api.submit(job, durability)
-        with self._owners.hint(job, request) as learn:
-            return decode_receipt(learn(self._sender.send(request)))
+        """Submit a job. It is safe to repeat after any error, because the key prevents a second job.
+
+        Many concurrent calls share their requests.
+        """
+        return self._submitter.submit(job, durability)
 
     def submit_batch(
         self, jobs: Iterable[Submission], *, durability: Durability | None = None
@@ -254,15 +255,13 @@ class AsyncClient:
     ) -> None:
         self._http = http_client or httpx2.AsyncClient(timeout=_TIMEOUT, limits=_LIMITS)
         self._api = API(self._http, base_url, token, patience)
-        self._owners = OwnerCache()
         self._sender = AsyncSender(self._http)
+        self._submitter = AsyncSubmitter(self._api, self._sender)
         self._waits = Waits(self._api)
 
     async def submit(self, *, durability: Durability | None = None, **job: Unpack[Submission]) -> Receipt:
         """See Client.submit."""
-        request = self._api.submit(job, durability)
-        with self._owners.hint(job, request) as learn:
-            return decode_receipt(learn(await self._sender.send(request)))
+        return await self._submitter.submit(job, durability)
 
     async def submit_batch(
         self, jobs: Iterable[Submission], *, durability: Durability | None = None

@@ -18,21 +18,24 @@ _TTL = 60.0
 _MAX_USERS = 10_000
 
 
+def user_of(job: Submission) -> str | None:
+    """Return the user whose owner gets the job: "" if the token supplies it, and None for a shared idempotency key."""
+    return None if job.get("idempotency_scope") == "shared" else str(job.get("user_id", ""))
+
+
 class OwnerCache:
-    """Threads may share it. The user is empty if the token supplies it."""
+    """Threads may share it."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._by_user: dict[str, tuple[str, float]] = {}  # the owner's ID, and when it expires
 
     @contextmanager
-    def hint(self, job: Submission, request: httpx2.Request) -> Iterator[Callable[[httpx2.Response], httpx2.Response]]:
-        """Ask for the user's owner. The block passes its response through the yielded function, or raises."""
-        # The owner of a shared key is not the user's.
-        if job.get("idempotency_scope") == "shared" or any(name in request.headers for name in _HINT_HEADERS):
+    def hint(self, user: str | None, request: httpx2.Request) -> Iterator[Callable[[httpx2.Response], httpx2.Response]]:
+        """Ask for the user's owner. The block passes a response of POST /jobs through the yielded function."""
+        if user is None or any(name in request.headers for name in _HINT_HEADERS):
             yield lambda response: response
             return
-        user = str(job.get("user_id", ""))
         if hint := self._lookup(user):
             request.headers.update(dict.fromkeys(_HINT_HEADERS, hint))
 
