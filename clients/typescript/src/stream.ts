@@ -28,11 +28,24 @@ export function endsWithin(source: AsyncIterator<unknown>, ms: number): Promise<
   });
 }
 
+// The calls with one signal share its event listener, because the cost of adding one grows with their number.
+const abortListeners = new WeakMap<AbortSignal, Set<() => void>>();
+
+function notifyAborted(this: AbortSignal): void {
+  for (const listener of abortListeners.get(this) ?? []) listener();
+  abortListeners.delete(this);
+}
+
 /** Calls `listener` when `signal` aborts, or now if it has. The result removes the listener. */
 export function onAbort(signal: AbortSignal | null | undefined, listener: () => void): () => void {
   if (signal?.aborted) listener();
-  else signal?.addEventListener("abort", listener, { once: true });
-  return () => signal?.removeEventListener("abort", listener);
+  if (!signal || signal.aborted) return () => {};
+  const listeners = abortListeners.get(signal) ?? new Set();
+  abortListeners.set(signal, listeners.add(listener));
+  signal.addEventListener("abort", notifyAborted, { once: true });
+  return () => {
+    if (listeners.delete(listener) && listeners.size === 0) signal.removeEventListener("abort", notifyAborted);
+  };
 }
 
 /** Returns what `pending` gives, or rejects as soon as `signal` aborts. */

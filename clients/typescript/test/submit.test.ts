@@ -1,7 +1,7 @@
 // Concurrent calls of submit share their requests, and each gets what it would get alone.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { getEventListeners, once } from "node:events";
 import { test } from "node:test";
 import { AquiferError, type CallOptions, Client, type Receipt, type Submission } from "aquifer-client";
 import { start, TOKEN } from "./harness.ts";
@@ -182,6 +182,15 @@ test("aborted calls do not affect the others", async () => {
   const [waiting, sent, ...others] = await results;
   assert.deepEqual([waiting, sent, b.shared], ["early", "late", [[1, 2, 3]]]);
   assertNew(...others);
+});
+
+test("waiting calls add one listener to their signal, and remove it", async () => {
+  const b = new Burst();
+  const { signal } = new AbortController();
+  const results = b.run(rows(20, { options: { signal } }));
+  assert.equal(getEventListeners(signal, "abort").length, 1);
+  assertNew(...(await results));
+  assert.equal(getEventListeners(signal, "abort").length, 0);
 });
 
 test("a request ends when all its calls are aborted", async () => {
