@@ -3,7 +3,10 @@ package main
 import (
 	"bufio"
 	"context"
+	"fmt"
+	"io"
 	"net"
+	"net/http"
 	"time"
 )
 
@@ -36,6 +39,28 @@ func (c *conn) exchange(ctx context.Context, request []byte) (*message, error) {
 		c.close()
 	}
 	return &c.got, err
+}
+
+// openStream sends a request, and returns the body of a response with status 200. The caller must read it to its
+// end, or close the connection.
+func (c *conn) openStream(ctx context.Context, request []byte) (io.Reader, error) {
+	if c.nc == nil {
+		if err := c.open(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if _, err := c.nc.Write(request); err != nil {
+		return nil, err
+	}
+	resp, err := http.ReadResponse(c.in, nil) //nolint:bodyclose // Close would read the rest
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusOK {
+		body, _ := io.ReadAll(resp.Body) // the status is the error
+		return nil, fmt.Errorf("got %s: %.400s", resp.Status, body)
+	}
+	return resp.Body, nil
 }
 
 func (c *conn) open(ctx context.Context) error {

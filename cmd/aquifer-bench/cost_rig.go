@@ -86,7 +86,7 @@ func (c *costCmd) measureCalls(ctx context.Context, servers rig) (s costSample, 
 	r, w := routeRig{servers: servers}, &routeLoad{BodyKB: 1}
 	body := chatBody(1000, false)
 	if c.Pool {
-		w.BodyKB, body = poolBodyKB, conversationBody(poolBodyKB*1000)
+		w.BodyKB, body = poolBodyKB, conversationBody(poolBodyKB*1000, false)
 	}
 	if err := r.startTarget(ctx, w, false); err != nil {
 		return s, err

@@ -56,7 +56,7 @@ func TestBothBuildsGetHalfOfTheCalls(t *testing.T) {
 }
 
 func TestConversationsDifferInTheirFirstQuestion(t *testing.T) {
-	request := newChatRequest("host", routePath, conversationBody(100_000))
+	request := newChatRequest("host", routePath, conversationBody(100_000, false))
 	putDigits(request.conversation, int64(conversationOf(2042)))
 	_, body, _ := strings.Cut(string(request.bytes), "\r\n\r\n")
 	if len(body) != 100_000 || !json.Valid([]byte(body)) || !strings.Contains(body, "Solve task 0000000242.") {

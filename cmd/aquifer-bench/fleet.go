@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -14,8 +15,9 @@ import (
 // fleetCmd measures how much work a cluster does, and what it costs while idle.
 type fleetCmd struct {
 	nodeOptions
+	streamOptions
 	Old      string        `help:"An older aquifer binary to measure too, except in a large cluster." type:"existingfile"`
-	Only     []string      `help:"Parts to run: ${enum}." enum:"cost,jobs,replicated,single,overload,gossip,valkey" default:"cost,replicated"`
+	Only     []string      `help:"Parts to run: ${enum}." enum:"cost,jobs,replicated,single,overload,streams,gossip,valkey" default:"cost,replicated"`
 	Requests int           `help:"Jobs or calls that each cluster gets in a round." default:"2000"`
 	Rounds   int           `help:"Rounds of each workload." default:"3"`
 	C        int           `short:"c" help:"Jobs in flight, over a quarter as many connections. A saturated cluster gets them for each node." default:"256"`
@@ -35,16 +37,22 @@ processes share one core, for which these parts need util-linux.
 single times one client's submissions, without Valkey, with a near one and with one 80 ms away.
 overload offers 6 nodes twice their capacity, and reports how much of it they still finish.
 
+streams derives the capacity of 3 and 6 nodes for streamed model calls from the CPU time of the busiest
+node. It also kills a route's owner, and counts the streams that break at the other nodes.
+
 gossip and valkey each start one large cluster with that membership. They report its idle cost, how
 soon all nodes notice a join and a kill, and the requests between nodes that a client's request causes.
 
-The exit code is 1 if a request failed, or if a job was lost or ran twice.`
+The exit code is 1 if a request failed, a job was lost or ran twice, a stream broke or tokens were miscounted.`
 }
 
 // Validate checks the flags.
 func (c *fleetCmd) Validate() error {
 	if min(c.Requests, c.Rounds, c.C, c.Users) < 1 || c.Nodes < 2 || c.Idle <= 0 {
 		return errors.New("--requests, --rounds, --c and --users must be at least 1, --nodes at least 2, and --idle positive")
+	}
+	if slices.ContainsFunc(c.Sizes, func(size int) bool { return size < 2 }) || c.ProfileFor < time.Second {
+		return errors.New("--sizes must be at least 2, and --profile-for at least 1s")
 	}
 	return nil
 }
@@ -65,6 +73,8 @@ type fleetReport struct {
 	Costs    []fleetCost         `json:"costs,omitempty"`
 	Single   []singleClient      `json:"single_client,omitempty"`
 	Overload []overloadedCluster `json:"overload,omitempty"`
+	Streams  []streamCost        `json:"streams,omitempty"`
+	Kills    []ownerKill         `json:"owner_kills,omitempty"`
 	Large    []largeCluster      `json:"large_clusters,omitempty"`
 }
 
@@ -76,7 +86,7 @@ func (c *fleetCmd) Run(ctx context.Context, s commandline.Streams) (err error) {
 			return c.withFleetRig(ctx, s.Err, func(ctx context.Context, r *fleetRig) error { return r.measure(ctx, part, &report) })
 		}
 		var failure error
-		if part == "cost" || part == "jobs" || part == "replicated" || part == "overload" {
+		if slices.Contains([]string{"cost", "jobs", "replicated", "overload", "streams"}, part) {
 			failure = onOneCore(ctx, measure)
 		} else {
 			failure = measure()
@@ -98,7 +108,7 @@ type fleetRig struct {
 	servers rig
 	log     io.Writer
 	run     *run
-	routeTo string // host:port of the route's target
+	routes  map[string][]string // the URLs of each route's backends
 	// watchdog ends the measurement if the clients make no progress.
 	watchdog *time.Timer
 	// nextUser is the number of the first user who has had no job.
@@ -125,7 +135,8 @@ func (c *fleetCmd) withFleetRig(ctx context.Context, log io.Writer, use func(con
 		if err != nil {
 			return err
 		}
-		r := &fleetRig{fleetCmd: c, servers: servers, log: log, routeTo: target.Addr, watchdog: watchdog, nextUser: c.Users}
+		r := &fleetRig{fleetCmd: c, servers: servers, log: log, watchdog: watchdog, nextUser: c.Users}
+		r.routes = map[string][]string{"openai": {"http://" + target.Addr}}
 		r.run, err = newRun(servers.Dir, workload{C: 6 * c.C, Body: fleetJobBytes, Tenants: 1, Stall: fleetPatience}, 0)
 		if err != nil {
 			return err
@@ -153,6 +164,8 @@ func (r *fleetRig) measure(ctx context.Context, part string, report *fleetReport
 		single, err := r.measureSingle(ctx)
 		report.Single = append(report.Single, single...)
 		return err
+	case "streams":
+		return r.measureStreams(ctx, report)
 	case "overload":
 		for _, b := range r.builds() {
 			o, err := r.measureOverload(ctx, b)

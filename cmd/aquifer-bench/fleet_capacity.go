@@ -78,20 +78,34 @@ func (r *fleetRig) measureCapacity(ctx context.Context, part string) (costs []fl
 		}
 	}
 	ctxtime.Sleep(ctx, settleTime)
-	order := slices.Clone(rows)
-	for round := range r.Rounds {
-		for _, row := range order {
-			if err := r.measureRound(ctx, row); err != nil {
-				return nil, fmt.Errorf("%s, %d nodes: %w", row.name, len(row.cluster.nodes), err)
-			}
+	err = alternate(r, rows, func(row *capacityRow) error {
+		if err := r.measureRound(ctx, row); err != nil {
+			return fmt.Errorf("%s, %d nodes: %w", row.name, len(row.cluster.nodes), err)
 		}
-		slices.Reverse(order) // a drift in the machine's speed then affects all rows alike
-		fmt.Fprintf(r.log, "round %d of %d is done; clients have repeated %d requests\n", round+1, r.Rounds, r.run.ledger.retried.Load())
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	for _, row := range rows {
 		costs = append(costs, row.cost(r.Requests))
 	}
 	return costs, nil
+}
+
+// alternate measures each row once in each round.
+func alternate[Row any](r *fleetRig, rows []Row, measure func(Row) error) error {
+	order := slices.Clone(rows)
+	for round := range r.Rounds {
+		for _, row := range order {
+			if err := measure(row); err != nil {
+				return err
+			}
+		}
+		slices.Reverse(order) // a drift in the machine's speed then affects all rows alike
+		fmt.Fprintf(r.log, "round %d of %d is done; clients have repeated %d requests\n", round+1, r.Rounds, r.run.ledger.retried.Load())
+	}
+	return nil
 }
 
 // fleetShape is the size of a cluster and the kinds of request that it gets.

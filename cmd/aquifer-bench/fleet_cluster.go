@@ -104,7 +104,10 @@ func (r *fleetRig) addNode(ctx context.Context, c *fleetCluster) error {
 		env["AQUIFER_REPLICATION"], env["AQUIFER_REPLICATION_KEYS"] = "valkey", strings.Repeat("k", 32)
 		env["AQUIFER_REMOTE_IDEMPOTENCY_ENABLED"] = "true"
 	}
-	targets := rates("") + fmt.Sprintf("routes: {openai: {urls: [\"http://%s\"], max_concurrent: 4096}}\n", r.routeTo)
+	targets := rates("") + "routes:\n"
+	for name, urls := range r.routes {
+		targets += fmt.Sprintf("  %s: {urls: [\"%s\"], max_concurrent: 4096}\n", name, strings.Join(urls, `", "`))
+	}
 	options := r.nodeOptions
 	options.Node = c.build.path
 	d, err := options.newNode(filepath.Join(r.servers.Dir, strings.ReplaceAll(listen, ":", "-")), nodeSetup{targets: targets, env: env})

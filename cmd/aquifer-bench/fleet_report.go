@@ -7,7 +7,8 @@ import (
 
 func (r fleetReport) write(w io.Writer) error {
 	fmt.Fprintln(w, r.Machine)
-	return writeTables(w, r.costsTable(), r.singleTable(), r.overloadTable(), r.largeTable(), r.requestsTable())
+	return writeTables(w, r.costsTable(), r.singleTable(), r.overloadTable(), r.streamsTable(), r.killsTable(),
+		r.largeTable(), r.requestsTable())
 }
 
 func (r fleetReport) costsTable() table {
@@ -32,6 +33,31 @@ func (r fleetReport) overloadTable() table {
 	for _, o := range r.Overload {
 		t.add(o.Build, fmt.Sprintf("%.0f", o.Capacity), fmt.Sprintf("%.2f", o.During), fmt.Sprintf("%.2f", o.Overall),
 			fmt.Sprintf("%.2f", o.Dials), fmt.Sprintf("%.2f", o.Retries))
+	}
+	return t
+}
+
+func (r fleetReport) streamsTable() table {
+	t := table{head: []string{
+		"streams of", "nodes", "build", "capacity in lone nodes", "goal",
+		"owner µs", "other node µs", "tokens counted",
+	}}
+	for _, s := range r.Streams {
+		capacity, goal := spreadOf(s.Capacity), "-"
+		if s.Goal > 0 && s.Build == nodeName {
+			c := atLeast("", "", capacity.Median, s.Goal)
+			goal = c.limit() + " " + c.verdict()
+		}
+		t.add(s.Work, fmt.Sprint(s.Nodes), s.Build, capacity.withRange(), goal, fmt.Sprintf("%.0f", median(s.OwnerCPU)),
+			fmt.Sprintf("%.0f", median(s.OtherCPU)), fmt.Sprintf("%.1f %%", 100*s.Counted))
+	}
+	return t
+}
+
+func (r fleetReport) killsTable() table {
+	t := table{head: []string{"build", "streams at other nodes that break when the owner is killed"}}
+	for _, k := range r.Kills {
+		t.add(k.Build, fmt.Sprintf("%d of %d", k.Broken, k.Streams))
 	}
 	return t
 }

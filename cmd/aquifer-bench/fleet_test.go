@@ -42,6 +42,22 @@ func TestCapacityIsDerivedFromTheSameRounds(t *testing.T) {
 	}
 }
 
+func TestCapacityForStreamsIsThatOfTheBusiestNode(t *testing.T) {
+	const s = time.Second
+	c := &fleetCluster{build: fleetBuild{name: nodeName}, nodes: make([]*fleetNode, 3)}
+	row := &streamRow{work: streamWorks[0], cluster: c}
+	row.lone = &capacityRow{rounds: []fleetUsage{{nodeCPU: []time.Duration{2 * s}}, {nodeCPU: []time.Duration{3 * s}}}}
+	row.rounds = []fleetUsage{{nodeCPU: []time.Duration{s, 3 * s, s}}, {nodeCPU: []time.Duration{s, 3 * s, 5 * s}}}
+	var out strings.Builder
+	if err := (fleetReport{Streams: []streamCost{row.cost(1, 1000)}}).write(&out); err != nil {
+		t.Fatal(err)
+	}
+	const want = "1.90 (1.80-2.00) >= 2.5 MISS 1000 1000"
+	if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
+		t.Errorf("the report lacks %q:\n%s", want, out.String())
+	}
+}
+
 func TestSampleIsReadFromMetrics(t *testing.T) {
 	const metrics = "# HELP a_total A.\n# TYPE a_total counter\na_total_other 1\na_total 1.5e+06\n"
 	if a, b := sampleOf(metrics, "a_total"), sampleOf(metrics, "b_total"); a != 1.5e6 || b != 0 {

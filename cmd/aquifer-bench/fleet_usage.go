@@ -31,7 +31,11 @@ func (c *fleetCluster) usage(ctx context.Context) (sum fleetUsage, _ error) {
 		if err != nil {
 			return sum, err
 		}
-		sum.nodeCPU, sum.rss = append(sum.nodeCPU, u.CPU), sum.rss+u.RSS
+		cpu, err := cpuTime(n.Process().ID())
+		if err != nil {
+			return sum, err
+		}
+		sum.nodeCPU, sum.rss = append(sum.nodeCPU, cpu), sum.rss+u.RSS
 	}
 	self, err := procfs.Self()
 	if err != nil {

@@ -8,7 +8,15 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
 )
+
+// cpuTime reads the CPU clock of a process. It counts nanoseconds, whereas /proc counts ticks of 10 ms.
+func cpuTime(pid int) (time.Duration, error) {
+	var ts unix.Timespec
+	err := unix.ClockGettime(int32(^pid<<3|2), &ts) // the ID that clock_getcpuclockid returns on Linux
+	return time.Duration(ts.Nano()), err
+}
 
 // runQueueWait returns the total time that a process's threads have been runnable but waiting for a CPU. It returns 0 if the kernel
 // does not report it.

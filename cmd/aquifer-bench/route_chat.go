@@ -109,11 +109,11 @@ func chatBody(size int, stream bool) string {
 
 const taskPrefix = `{"role":"user","content":"Solve task `
 
-// conversationBody is a chatBody of at least 10 KB whose first question has a number. Different numbers make conversations that share
+// conversationBody is a chatBody whose first question has a number. Different numbers make conversations that share
 // only their tools and their system prompt.
-func conversationBody(size int) string {
-	const question, firstAnswer = taskPrefix + `0000000000."},`, `{"role":"assistant"`
-	return strings.Replace(chatBody(size-len(question), false), firstAnswer, question+firstAnswer, 1)
+func conversationBody(size int, stream bool) string {
+	const question, systemEnd = taskPrefix + `0000000000."},`, `"},`
+	return strings.Replace(chatBody(size-len(question), stream), systemEnd, systemEnd+question, 1)
 }
 
 // chatText returns size bytes for the inside of a JSON string. They mix prose and code, with an escape about every 30 bytes.

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -203,21 +201,11 @@ func (l *routeLoad) call(ctx context.Context, c *routeCaller) error {
 
 // stream reads one stream to its end.
 func (l *routeLoad) stream(ctx context.Context, c *routeCaller) error {
-	if err := c.open(ctx); err != nil {
-		return err
-	}
 	c.request.setKey(l.nextKey())
-	if _, err := c.nc.Write(c.request.bytes); err != nil {
-		return err
-	}
-	resp, err := http.ReadResponse(c.in, nil) //nolint:bodyclose // Close would read the rest, and the caller closes the connection
+	body, err := c.openStream(ctx, c.request.bytes)
 	if err != nil {
 		return err
 	}
-	if resp.StatusCode != http.StatusOK {
-		body, _ := io.ReadAll(resp.Body) // the status is the error
-		return fmt.Errorf("got %s: %.400s", resp.Status, body)
-	}
 	l.served.Add(1)
-	return readChatEvents(resp.Body, l.outputTokens(), lastEvents(l.BodyKB*1000, l.outputTokens()), l.saw)
+	return readChatEvents(body, l.outputTokens(), lastEvents(l.BodyKB*1000, l.outputTokens()), l.saw)
 }

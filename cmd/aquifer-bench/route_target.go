@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -24,6 +25,7 @@ type routeTargetCmd struct {
 	Tokens      int    `required:"" help:"Output tokens of a response. A stream has one event for each."`
 	Streams     int    `help:"Respond with streams, which start when this many are open."`
 	Events      int    `help:"Events a second in each stream."`
+	Steps       bool   `help:"Start each stream at the next step instead, as a server with continuous batching does."`
 	Reencoded   bool   `help:"Accept a body of up to twice the size, or a tenth less, because the proxy encodes it again."`
 	Web         bool   `help:"Serve a page of --body bytes instead."`
 	Chunked     bool   `help:"Send the page in chunks."`
@@ -56,7 +58,9 @@ func (c *routeTargetCmd) Run(ctx context.Context) error {
 		context.AfterFunc(ctx, func() { ln.Close() })
 		group.Go(func() error { return server.serve(ln) })
 	}
-	if c.Streams > 0 {
+	if c.Steps {
+		group.Go(func() error { return c.sendSteps(ctx) })
+	} else if c.Streams > 0 {
 		group.Go(func() error { return c.sendEvents(ctx) })
 	}
 	return group.Wait()
@@ -201,4 +205,37 @@ func (c *routeTargetCmd) sendEvents(ctx context.Context) error {
 		s.end()
 	}
 	return nil
+}
+
+// sendSteps sends one event to every open stream at each step. It does not catch up after a late step, because a
+// proxy could then merge a stream's events.
+func (c *routeTargetCmd) sendSteps(ctx context.Context) error {
+	type running struct {
+		chatStream
+		id, sent int
+	}
+	var streams []*running
+	var step <-chan time.Time // nil while no stream is open
+	e, last := []byte(chatEvent), lastEvents(c.Body, c.Tokens)
+	for id := 0; ; {
+		select {
+		case s := <-c.opened:
+			streams, id = append(streams, &running{chatStream: s, id: id}), id+1
+		case <-step:
+			for _, s := range streams {
+				stampEvent(e, s.id, s.sent, 0)
+				s.send(e)
+				if s.sent++; s.sent == c.Tokens {
+					s.send(last)
+					s.end()
+				}
+			}
+			streams, step = slices.DeleteFunc(streams, func(s *running) bool { return s.sent == c.Tokens }), nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if step == nil && len(streams) > 0 {
+			step = time.After(time.Second / time.Duration(c.Events))
+		}
+	}
 }
