@@ -218,7 +218,7 @@ fuzz: ## Run each fuzz target briefly, or for a minute each with LONG=1.
 
 BENCH_SHORT = $(if $(LONG),,--rounds 3 --duration 2s)
 BENCH_WS    = $(if $(LONG),,--rounds 1 --duration 2s --idle-for 5s)
-FLEET_LONG  = --only cost,replicated,single,overload,gossip,valkey
+FLEET_LONG  = --only cost,replicated,single,overload,streams,gossip,valkey
 FLEET_SHORT = --only cost,gossip --requests 900 --rounds 1 --users 100 --nodes 12 --idle 3s
 BENCH_ROUTE = PATH="$$PATH:/usr/sbin" bin/aquifer-bench route --peer haproxy $(BENCH_SHORT)
 
@@ -327,8 +327,8 @@ e2e-realtime: build ## Run real WebSocket peers through routes and recorded sess
 	go -C e2e test -v -count=1 -parallel 6 -timeout 60m ./sessions -aquifer $(CURDIR)/bin/aquifer -caddy $(CURDIR)/.tools/caddy/bin/caddy \
 		-python $(CURDIR)/.tools/e2e-venv/bin/python $(if $(SHORT),-kills 3)
 
-e2e-inference: ## Overload a real inference server directly, through HAProxy and through a route; downloads a small model.
-	.ci/e2e-inference $(if $(LONG),--duration 180)
+e2e-inference: ## Overload a real inference server directly, through HAProxy and through a route, and kill a route's owner; takes AQUIFER_BIN and ONLY; downloads a small model; needs Linux.
+	.ci/e2e-inference $(if $(LONG),--duration 180) $(AQUIFER_BIN:%=--aquifer %) $(if $(ONLY),--arms $(ONLY))
 
 e2e-batch: e2e-batch-faults e2e-batch-speed ## Run both checks of batches.
 

@@ -6,12 +6,14 @@ import openai
 
 import backends
 import overload
+import owner_kill
 import servers
 import shared_prompts
 from cli import absolute, exit_with, positive
+from processes import require_loopback
 
 OVERLOAD_ARMS = ["direct", "haproxy", "aquifer"]
-DEFAULT_ARMS = [*OVERLOAD_ARMS, "backends"]
+DEFAULT_ARMS = [*OVERLOAD_ARMS, "backends", "owner-kill"]
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -54,12 +56,15 @@ async def compare_under_overload(programs: servers.Programs, args: argparse.Name
 
 
 async def run(args: argparse.Namespace) -> bool:
+    require_loopback(".ci/e2e-inference")
     programs = servers.Programs(args.llama_server, args.model, args.aquifer, args.slots)
     met = True
     if set(args.arms) & set(OVERLOAD_ARMS):
         met &= await compare_under_overload(programs, args)
     if "backends" in args.arms:
         met &= await backends.compare(programs, args.conversations)
+    if "owner-kill" in args.arms:
+        met &= await owner_kill.check(programs)
     if "cache" in args.arms:
         await shared_prompts.compare(programs, args.old, args.documents)
     return met
