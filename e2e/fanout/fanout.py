@@ -96,7 +96,7 @@ def compare(binary: str, target: str, sizes: list[int], rounds: int) -> bool:
     print_table(["Calls", "Script", "Seconds", "To arq's"], rows)
     return all(
         [goal(ratios["map", calls] <= 1 / 3, f"map takes a third of arq's time for {calls} calls") for calls in sizes]
-        + [goal(ratios["gather", calls] <= 1.5, f"gather takes 1.5 times arq's for {calls} calls") for calls in sizes]
+        + [goal(ratios["gather", calls] <= 0.5, f"gather takes half of arq's for {calls} calls") for calls in sizes]
     )
 
 
