@@ -69,7 +69,7 @@ interface Page {
 /**
  * A client of a node's job API. An error response is thrown as an AquiferError.
  *
- * The methods that follow a job or take a filter reconnect. The others send one request. All but `redrive` are safe to call again.
+ * The methods that follow a job or take a filter reconnect. The others do not. All but `redrive` are safe to call again.
  * A filter that has missed a node of the cluster ends with a SkippedNodesError.
  */
 export class Client {
