@@ -27,6 +27,8 @@ const (
 const (
 	// OwnerHeader is the response header that carries the ID of the node that responded as the owner.
 	OwnerHeader = "X-Aquifer-Cluster-Owner"
+	// CarrierHeader carries the ID of the node that has read a stream from the backend, if that is not the owner.
+	CarrierHeader = "X-Aquifer-Cluster-Carrier"
 	// misplacedHeader is set by a node that rejects a request because it is not the owner. The value is the ID of the owner in
 	// that node's view.
 	misplacedHeader = "X-Aquifer-Cluster-Misplaced"

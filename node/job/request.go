@@ -125,12 +125,24 @@ type Call struct {
 	// SSESession is a hash of the session that a request of MCP's older transport names, or 0.
 	SSESession uint64 `cbor:"-"`
 
+	// Offer is nil unless the member that has forwarded the call can send its request.
+	Offer *Offer `cbor:"32,keyasint,omitempty"`
+
 	// The following fields are set only for a call to a pool.
 
 	// Object is a hash of the state that the request depends on, such as a file or a reasoning item, or 0. Only one member has it.
 	Object uint64 `cbor:"9,keyasint,omitempty"`
 	// Issuer is that member, if the node knew it when the request arrived. The calls for each Issuer have a queue of their own.
 	Issuer string `cbor:"10,keyasint,omitempty"`
+}
+
+// Offer is a member's offer to carry the stream of a call whose client it has.
+type Offer struct {
+	Member string `cbor:"1,keyasint"`
+	// Ticket identifies the call at that member, until its client has a response.
+	Ticket string `cbor:"2,keyasint"`
+	// BodyHash is that of the member's copy of the request's body.
+	BodyHash uint64 `cbor:"3,keyasint"`
 }
 
 // UnsetTimeout is the TimeoutMS of a request that leaves the limit to the target's configuration.

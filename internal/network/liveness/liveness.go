@@ -118,3 +118,10 @@ func (m *Monitor) Silent(p Peer) bool {
 	defer m.mu.Unlock()
 	return m.peers[p] != nil && m.peers[p].silent()
 }
+
+// Suspect reports whether a peer is suspect, silent or lost.
+func (m *Monitor) Suspect(p Peer) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.peers[p] != nil && m.peers[p].suspect()
+}

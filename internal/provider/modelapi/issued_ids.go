@@ -43,6 +43,11 @@ func WatchState(resp *http.Response, path string, withContent bool, r StateRecor
 	contentcoding.Tee(resp, &idScanner{recorder: r, withIDs: withIDs, withContent: withContent})
 }
 
+// MayIssueState reports whether WatchState reads a response to a request for path.
+func MayIssueState(path string, withContent bool) bool {
+	return issuesIDs(path) || withContent && carriesContent(path)
+}
+
 func issuesIDs(path string) (issues bool) {
 	path, _, _ = strings.Cut(path, "?")
 	if strings.HasSuffix(path, "/content") || strings.HasSuffix(path, ":download") { // a file's own bytes

@@ -1,6 +1,7 @@
 package modelapi
 
 import (
+	"bytes"
 	"encoding/json/v2"
 	"strings"
 )
@@ -18,4 +19,21 @@ func AsksForStream(url string, body []byte) bool {
 	}
 	path, _, _ := strings.Cut(url, "?")
 	return isOllamaGeneration(path) // Ollama streams by default
+}
+
+// MayAskForStream is a cheap guess whether a request to any model API asks for a stream. It does not parse the body, and so
+// also finds a nested member.
+func MayAskForStream(url string, body []byte) bool {
+	for rest, found := body, true; found; {
+		_, rest, found = bytes.Cut(rest, []byte(`stream"`)) // a search that starts with a quote is slow in JSON
+		value := bytes.TrimLeft(rest, ": \t\r\n")
+		if bytes.HasPrefix(value, []byte("true")) {
+			return true
+		}
+		if bytes.HasPrefix(value, []byte("false")) {
+			return false
+		}
+	}
+	path, _, _ := strings.Cut(url, "?")
+	return isOllamaGeneration(path) || strings.HasSuffix(path, ":streamGenerateContent")
 }

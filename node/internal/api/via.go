@@ -21,6 +21,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/fleetjobs"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/accesslog"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/carry"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
@@ -178,6 +179,7 @@ func writeResponse(w http.ResponseWriter, r *http.Request, resp *relay.Response)
 	if resp.Stream != nil || resp.Length() > maxUnsentBytes { // a small response saves the system call
 		socket.Of(r).BoundUnsent(maxUnsentBytes)
 	}
+	w = carry.OmitBody(w, r, resp)
 	err := resp.Write(w, r, httpcopy.NewWriter(w, httpcopy.MaxPause))
 	if entry := accesslog.EntryOf(r.Context()); err != nil && entry != nil && resp.Socket == nil {
 		entry.BrokenBy = brokenBy(r.Context(), err)

@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/carry"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -80,7 +81,7 @@ func (h *handler) runWeb(
 func (h *handler) forwardWeb(w http.ResponseWriter, r *http.Request, route *routing.Route, q *job.Request, t sink.Transfer) int {
 	w, r, end := h.watchStanding(w, r, t)
 	defer end()
-	return h.ViaOwner(w, withSends(r, t), q, route.MaxWait)
+	return h.offerVia(w, withSends(r, t), carry.Call{Route: route, Request: q, Transfer: t})
 }
 
 // countSends returns the count of a web request's sends, which may have begun at another node.

@@ -46,6 +46,8 @@ type Outcome struct {
 	ErrorInBody bool
 	// Silent marks an attempt that failed after the response's headers and before any output. The caller sets it.
 	Silent bool
+	// CountedByCarrier is set if the member that has carried the response records the call's usage. The caller sets it.
+	CountedByCarrier bool
 
 	StartedAt time.Time
 	Took      time.Duration

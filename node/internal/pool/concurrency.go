@@ -22,6 +22,7 @@ const (
 // slots is a member's concurrency limit.
 type slots struct {
 	inFlight int // on this node, including the requests that wait for the member's rate limiter
+	stranded int // the streams that members carry for an owner that they have lost
 	declared int // for all nodes together, or 0
 	// hint is the member's X-Aqueduct-Max-Concurrent, for all nodes together, or 0. Successes raise it after hintUntil.
 	hint      int
@@ -53,14 +54,25 @@ func (m *member) maxConcurrent(share targets.PoolShare) int {
 
 // ownSlots is maxConcurrent without the adaptive limit. Shares are rounded down, but a node that holds a share has at least one slot.
 func (m *member) ownSlots(share targets.PoolShare) int {
-	if total := m.slots.total(); total > 0 {
-		held, shares := share.Of(m.backend.URL)
-		if share.RoundsUp && m.static { // a lone busy region holds a little less than all shares
-			return (total*min(held, shares) + shares - 1) / shares
-		}
-		return max(total*min(held, shares)/shares, min(held, 1))
+	total := m.slots.total()
+	if total == 0 {
+		return unlimited
 	}
-	return unlimited
+	held, shares := share.Of(m.backend.URL)
+	own := max(total*min(held, shares)/shares, min(held, 1))
+	if share.RoundsUp && m.static { // a lone busy region holds a little less than all shares
+		own = (total*min(held, shares) + shares - 1) / shares
+	}
+	return max(own-m.slots.stranded, 0)
+}
+
+// SetStranded sets how many of a member's slots are occupied by streams that no queue counts. See package carry.
+func (r *Registry) SetStranded(id, member string, slots int) {
+	r.update(id, func(p *pool, _ time.Time) {
+		if m := p.find(member); m != nil {
+			m.slots.stranded = slots
+		}
+	})
 }
 
 // sharesInUse returns how many nodes' shares the requests in flight occupy.

@@ -18,7 +18,30 @@ func (l *lease) useBackendKey(c *dispatch.Call) {
 		l.backend.APIKey = ""
 		return
 	}
+	c.Keyless = dispatch.Keyless{URL: c.URL, Headers: c.Headers}
 	authorize(c, &l.backend)
+}
+
+// Address prepares a request that another node has scheduled for the member c.Backend, and adds that member's API key if
+// the request has routing.KeyPlacesHeader. It returns false if this node lacks the member, or knows it with another
+// address or without an API key.
+func (r *Registry) Address(id string, c *dispatch.Call) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := r.pools[id]
+	if e == nil {
+		return false
+	}
+	m := e.find(c.Backend)
+	if m == nil || !isLocal(m) || job.TargetOf(m.address) != job.TargetOf(c.URL) {
+		return false
+	}
+	c.Address, c.Server = m.backend.Address, m.backend.Server
+	if !slices.ContainsFunc(c.Headers, routing.IsKeyPlaces) {
+		return true
+	}
+	authorize(c, &m.backend)
+	return c.HasAPIKey
 }
 
 // authorize adds a backend's API key, if it has one, to a request with an absolute URL, and masks the key in all that comes back.

@@ -22,6 +22,7 @@ type exchange struct {
 	ollama        bool            // the call names a model, and the member is an Ollama server
 	sglang        bool            // the call has a prompt, and the member is an SGLang server
 	asksForLoad   bool            // reports on the member's load are due
+	bindsContent  bool            // pool.bindsContent
 	url           string
 	clientHeaders []job.Header
 	refused       bool // the member cannot serve the call, but another may
@@ -52,6 +53,7 @@ func (l *lease) Prepare(c *dispatch.Call) {
 	}
 	l.renameModel(c)
 	c.Observe, c.HoldErrors, c.Once = l.Observe, true, l.resendsElsewhere
+	c.Backend, c.SeeksIDs = l.member.id, !l.want.Call.Plain && modelapi.MayIssueState(pathOf(l.url), l.bindsContent)
 	if l.want.Call.NamesState() && l.isMCPWithoutSession() {
 		c.Hold = l.rejectsHandle
 	}
@@ -68,9 +70,8 @@ func (l *lease) Prepare(c *dispatch.Call) {
 // Observe learns from the head of a response, and from the IDs in its body. It adds the member's name to the head.
 func (l *lease) Observe(resp *http.Response) {
 	limits := ratelimit.Quotas(resp.Header, time.Now())
-	var bindsContent bool
-	l.registry.update(l.want.Pool, func(p *pool, now time.Time) {
-		bindsContent, l.member.answered = p.bindsContent(), true
+	l.registry.update(l.want.Pool, func(_ *pool, now time.Time) {
+		l.member.answered = true
 		l.noteAnswer(now)
 		l.learn(limits, resp, now)
 		l.endpointServed = modelapi.LacksEndpoint(resp.StatusCode) && l.member.endpoint(l.want.Call, now).served
@@ -93,7 +94,7 @@ func (l *lease) Observe(resp *http.Response) {
 		l.watchSession(resp)
 	}
 	if !l.want.Call.Plain {
-		modelapi.WatchState(resp, pathOf(l.url), bindsContent, l)
+		modelapi.WatchState(resp, pathOf(l.url), l.bindsContent, l)
 	}
 }
 

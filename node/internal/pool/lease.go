@@ -54,7 +54,7 @@ func (p *pool) take(r *Registry, want worker.Choice, o *options, c *conditions) 
 		return nil
 	}
 	l := &lease{registry: r, pool: p, member: m, want: want, sendAt: c.now.Add(wait), hostTicket: ticket}
-	l.holdFor = c.share.HoldWhileDown
+	l.holdFor, l.bindsContent = c.share.HoldWhileDown, p.bindsContent()
 	if o.sampled != nil {
 		o.sampled.outlier.Sent(c.now)
 	}

@@ -30,6 +30,7 @@ func (s *Service) inspect(route *routing.Route, q *job.Request, client Client) (
 	}
 	q.Call = route.Inspect(q, content, client.Session, tenantHints)
 	q.Call.Sticky, q.Call.StickyCookie = route.Sticky && q.Web, sticky
+	q.Call.Offer = client.Offer
 	if e := client.hop; e != nil {
 		routing.MarkCrossed(q.Call, e.Affinity, e.Spilled)
 	}

@@ -99,6 +99,9 @@ func (w *Worker) recordRequest(run *jobRun) {
 	if unanswered && gaveUp && !run.stalled && run.usesTokens() {
 		run.request = calls.Abandoned(run.billed.Request.Call)
 	}
+	if out.CountedByCarrier {
+		run.request = calls.Request{CountedByCarrier: true}
+	}
 	run.request.ErrorInBody = out.ErrorInBody
 	if run.member != nil {
 		run.request.Backend = run.member.ID

@@ -71,7 +71,7 @@ func (w *Worker) request(run *jobRun) {
 		run.sends().Lose()
 	}
 	reached := run.outcome.Status != 0 || run.outcome.MaybeExecuted
-	if reached && !toRegion {
+	if reached && !toRegion && !run.outcome.CountedByCarrier {
 		w.Ending.Calls.AddBackendTime(run.billed, run.outcome.StartedAt, run.outcome.Took)
 	}
 	w.recordRequest(run)
@@ -132,13 +132,17 @@ func LoadOf(t *queue.Turn) dispatch.Load {
 
 // senderOf returns the sender of a job's requests.
 func (w *Worker) senderOf(j *job.Job) Sender {
+	next := w.Sender
+	if j.HasOffer() && w.Carry != nil {
+		next = w.Carry(next, j)
+	}
 	if mark.On(&j.Request) {
-		return w.Isolation.Wrap(w.Sender, j)
+		return w.Isolation.Wrap(next, j)
 	}
 	if j.Request.PublicOnly {
-		return publicSender{next: w.Sender, toPool: j.Request.PoolID != ""}
+		return publicSender{next: next, toPool: j.Request.PoolID != ""}
 	}
-	return w.Sender
+	return next
 }
 
 // publicSender sends the requests of a job that has job.Request.PublicOnly.

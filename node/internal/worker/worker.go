@@ -80,6 +80,8 @@ type Config struct {
 	// Clients gets the responses that clients wait for. If it is nil, a relayed job runs like any other.
 	// It must not change after the first Run.
 	Clients Clients
+	// Carry returns the sender of a call that has a job.Offer. It may be nil, and must not change after the first Run.
+	Carry func(Sender, *job.Job) Sender
 	// StoreRest stores what a response to a batch's line has beyond the job's result, and returns its name and size. If it is nil,
 	// such a response is truncated.
 	StoreRest func(ctx context.Context, j *job.Job, rest io.Reader) (name string, bytes int64, err error)

@@ -24,7 +24,7 @@ const releasedBatch = "testdata/released_batch.txt"
 
 var (
 	// leftOut lists the fields that encodeBatch removes on purpose.
-	leftOut []string
+	leftOut = []string{"job.Call.Offer"}
 	// needsThisRelease lists the new fields whose jobs the last release must reject. Empty it after a release.
 	needsThisRelease = []string{"job.Request.Group", "job.Request.After", "job.Job.Awaits"}
 )

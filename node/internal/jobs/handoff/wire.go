@@ -69,10 +69,17 @@ func (w codec) encodeBatch(work []store.Handed) ([]byte, error) {
 	work = slices.Clone(work)
 	for i, h := range work {
 		// The peer derives the Call of a job that it will run from its own routes. An ended job may lack the body for that.
-		if h.Job != nil && !h.State.Phase().Ended() {
-			work[i].Job = new(*h.Job)
-			work[i].Job.Request.Call = nil
+		if h.Job == nil || h.Job.Request.Call == nil {
+			continue
 		}
+		j := *h.Job
+		if h.State.Phase().Ended() {
+			j.Request.Call = new(*j.Request.Call)
+			j.Request.Call.Offer = nil // it has expired, and v0.13.0 rejects it
+		} else {
+			j.Request.Call = nil
+		}
+		work[i].Job = &j
 	}
 	return w.enc.Marshal(batch{Version: wireVersion, Work: work})
 }

@@ -78,6 +78,8 @@ func (a *attempt) Do(ctx context.Context, c dispatch.Call) (out dispatch.Outcome
 	if filters && a.op.Action == objects.List && !isHandshake {
 		return a.list(ctx, c)
 	}
+	issues := a.op.Action == objects.Create || a.op.Action == objects.Use
+	c.SeeksIDs = c.SeeksIDs || issues && a.op.Kind != objects.Completions // the first event has a completion's only ID
 	observe := c.Observe
 	c.Observe = func(resp *http.Response) {
 		if filters && a.op.Action == objects.List && resp.StatusCode/100 == 2 { // the server has ignored the handshake

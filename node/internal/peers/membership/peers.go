@@ -41,5 +41,13 @@ func (c *Cluster) StreamTo(ctx context.Context, m cluster.Member, path string, b
 	return c.forwarder.StreamTo(ctx, m, path, body, read)
 }
 
+// Open is Post for a response that may last as long as a call.
+func (c *Cluster) Open(ctx context.Context, id, path string, body []byte) (io.ReadCloser, error) {
+	return c.forwarder.Open(ctx, id, path, body)
+}
+
+// Responds reports whether a node is a member, and has no overdue probe.
+func (c *Cluster) Responds(id string) bool { return c.forwarder.Responds(id) }
+
 // Members returns all members. The caller must not change them.
 func (c *Cluster) Members() []cluster.Member { return c.source.view.Roster().Members }

@@ -71,9 +71,12 @@ func (c *Cluster) isLimited(route string) bool {
 
 // hasServerAtEachMember reports whether a call's backend is a loopback address or a socket, while the members have
 // separate machines.
-func (c *Cluster) hasServerAtEachMember(q *job.Request) bool {
+func (c *Cluster) hasServerAtEachMember(q *job.Request) bool { return !c.SharesServer(q.Target()) }
+
+// SharesServer reports whether a URL or a target leads every member to the same servers.
+func (c *Cluster) SharesServer(target string) bool {
 	self := c.source.view.Roster().Self.Address
-	return reach.IsLocal(q.Target(), c.cfg.PoolURLs) && !reach.IsLocal(self, c.cfg.PoolURLs)
+	return !reach.IsLocal(target, c.cfg.PoolURLs) || reach.IsLocal(self, c.cfg.PoolURLs)
 }
 
 // mayStartSession reports whether a request may start an MCP session. It has no session ID yet, but accepts an event

@@ -136,6 +136,24 @@ func (s *Service) SetBalance(key lending.Key, b lending.Balance) {
 	s.queueOf(key.Receiver).Rebalance(key.Host)
 }
 
+// SetStranded sets how many of a host's slots are occupied by streams from one backend that no queue counts. See package carry.
+func (s *Service) SetStranded(host, backend string, slots int) {
+	p := s.policy
+	p.mu.Lock()
+	if p.stranded == nil {
+		p.stranded = map[string]map[string]int{}
+	}
+	if p.stranded[host] == nil {
+		p.stranded[host] = map[string]int{}
+	}
+	p.stranded[host][backend] = slots
+	if slots == 0 {
+		delete(p.stranded[host], backend)
+	}
+	p.mu.Unlock()
+	s.jobs.Rebalance(host)
+}
+
 // HoldShared implements lending.Limits.
 func (s *Service) HoldShared(hold bool) {
 	s.policy.mu.Lock()

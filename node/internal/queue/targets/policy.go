@@ -57,6 +57,7 @@ type Policy struct {
 	webhooks  Targets
 	ports     portMismatches            // for targets only
 	overrides map[string]store.Override // by host
+	stranded  map[string]map[string]int // by host and backend; see Service.SetStranded
 	nodes     int                       // how many nodes divide the shared limits; 0 while the number is unknown
 	division  division
 	former    []formerSharers
@@ -162,7 +163,11 @@ func (p *Policy) TargetSettings(host string) pace.Settings {
 	s.Metering, s.HoldWhileDown, s.AwaitRestart = t.Metering, t.HoldWhileDown, t.AwaitRestart
 	s.Metering.CostPerMinute = cmp.Or(p.terms(totalKey(host)).CostPerMinute, t.Metering.CostPerMinute)
 	s.HostWide, s.Jobs, s.AdaptivePlain = t.HostWide, t.Jobs, t.AdaptivePlain
-	return p.capToPool(host, p.withOverride(host, s))
+	s = p.withOverride(host, s)
+	for _, slots := range p.stranded[host] {
+		s.Parts.Loan.Unavailable += slots
+	}
+	return p.capToPool(host, s)
 }
 
 // ReceiverSettings returns the pacing settings of a webhook receiver.

@@ -173,6 +173,7 @@ func (p *Policy) capToPool(host string, s pace.Settings) pace.Settings {
 	if s.Parts.MaxConcurrent > 1 {
 		kept = max(kept+min(s.Parts.Loan.Slots, 0), 0)
 	}
+	kept = max(kept-s.Parts.Loan.Unavailable, 0)
 	if live.RPS > 0 && live.RPS*max(share.Rate, 1)/float64(share.Nodes) < s.Own().RPS {
 		s.RPS, s.Parts.RPS = live.RPS, share.Nodes
 		s.Parts.Loan.Shares = min(s.Parts.Loan.Shares, share.Rate-1)

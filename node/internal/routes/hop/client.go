@@ -63,7 +63,8 @@ func Declined(status int, h http.Header) bool {
 func (c *Client) Do(ctx context.Context, call *Call, r egress.Request) (*http.Response, error) {
 	resp, err := c.exchange(ctx, call, r)
 	if err == nil {
-		resp.Header.Del(cluster.OwnerHeader) // it names a member of another cluster
+		resp.Header.Del(cluster.OwnerHeader) // both name members of another cluster
+		resp.Header.Del(cluster.CarrierHeader)
 	}
 	outcome := served
 	switch {

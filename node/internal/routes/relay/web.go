@@ -57,3 +57,6 @@ func (a *WebAttempt) End(answer *worker.Answer) *Response {
 	a.sink.FreeBody()
 	return nil
 }
+
+// NewSpool returns the spool of a stream that this node carries for its owner.
+func (c *Clients) NewSpool() *sink.Spool { return sink.NewSpool(c.cfg.ReadAheadBytes, c.Budget) }

@@ -57,7 +57,7 @@ func (r *Recorder) AsCall(j *job.Job) *job.Job {
 // known. s has the state after the crash.
 func (r *Recorder) Interrupted(ctx context.Context, s job.Snapshot) {
 	j := r.AsCall(s.Job)
-	if !r.records(j) {
+	if !r.records(j) || j.HasOffer() { // the member that has the client finishes such a call, and counts it
 		return
 	}
 	var req Request
@@ -117,7 +117,7 @@ func (r *Recorder) AddTokens(user, route string, req *Request) {
 
 // Finished counts a job whose end is recorded. last is the request that ended it, or zero if none did.
 func (r *Recorder) Finished(ctx context.Context, j *job.Job, end *job.End, last *Request) {
-	if !r.records(j) {
+	if !r.records(j) || last.CountedByCarrier {
 		return
 	}
 	key, now, wait := r.keyOf(j), time.UnixMilli(end.At), waitOf(j, end)

@@ -22,6 +22,8 @@ type Request struct {
 
 	// Whole is set if the response had a successful status and was read up to its last event. ErrorInBody is set if it failed anyway.
 	Whole, ErrorInBody bool
+	// CountedByCarrier is set if another member records the request, and the end of its call.
+	CountedByCarrier bool
 }
 
 // Measure reads the tokens of a request from the body of its successful response, which may have been cut off. It estimates missing

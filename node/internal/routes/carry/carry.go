@@ -1,0 +1,89 @@
+// Package carry lets the node that has a stream's client, the carrier, read the stream straight from the backend. The
+// call's owner still makes every decision, but does no work for each event, and its death does not end the stream.
+//
+//  1. The carrier forwards the call as usual, with an offer (offer.go).
+//  2. The call waits in the owner's queue. In place of a request to the backend, its worker sends the carrier an order,
+//     which names the backend and holds no API key (owner.go).
+//  3. The carrier sends the request (stream.go), and responds to the order with reports (reporter.go). The worker reads
+//     them as the backend's response, so it retries, fails over and counts as for any other call.
+//  4. If the owner accepts the response as a stream, it sends the carrier only its headers. The carrier passes its own
+//     copy of the body to the client. From then on it reports every few seconds, and leaves out most events.
+//
+// The owner ends a stream early only with an explicit cancellation. A broken connection ends nothing: the stream is then
+// stranded. Its carrier finishes it, counts its tokens, and tells the other members which slots it occupies (slots.go).
+//
+// The tokens are counted at most once. The owner counts them unless the last report says that the carrier has, or the
+// carrier has stopped responding.
+package carry
+
+import (
+	"context"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/aquifer-fleet/aquifer/internal/network/egress"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
+)
+
+// Cluster is what a Service needs of the node's cluster.
+type Cluster interface {
+	// PeerIDs returns the IDs of the other members.
+	PeerIDs() []string
+	// Post and Open are those of cluster.Forwarder.
+	Post(ctx context.Context, id, path string, body []byte) ([]byte, error)
+	Open(ctx context.Context, id, path string, body []byte) (io.ReadCloser, error)
+	// Responds reports whether a node is a member, and has no overdue probe.
+	Responds(id string) bool
+	// RouteOwner returns the member that schedules all calls of a route. Its ID is empty if there is no such member.
+	RouteOwner(route string) (id string, local bool)
+	// SharesServer reports whether a URL leads every member to the same server.
+	SharesServer(url string) bool
+}
+
+// Config configures a Service.
+type Config struct {
+	Cluster Cluster
+	// Client sends the requests to backends. It must follow no redirect.
+	Client *egress.Client
+	// Address is pool.Registry.Address.
+	Address func(pool string, c *dispatch.Call) bool
+	// NewSpool returns the buffer between a backend and its client.
+	NewSpool func() *sink.Spool
+	// Occupy sets how many slots of a target's backend the stranded streams of all members occupy.
+	Occupy func(target, backend string, slots int)
+	// OnRevoked is revocation.List.OnRevoked.
+	OnRevoked func(user string, requested time.Time, end func()) (stop func())
+	// Stopping reports whether the node's shutdown no longer waits for its calls.
+	Stopping   func() bool
+	Calls      *calls.Recorder
+	Registerer prometheus.Registerer
+}
+
+// Service is a node's part in carried calls, as their owner and as their carrier. It is safe for concurrent use.
+type Service struct {
+	cfg     Config
+	lengths lengths
+	slots   slotTable
+	orders  *prometheus.CounterVec
+
+	mu          sync.Mutex           // guards the fields below
+	offers      map[string]*offer    // by ticket
+	unreachable map[string]time.Time // until when orders are declined, by backend
+}
+
+// New returns a Service. The caller must call Run.
+func New(c Config) *Service {
+	s := &Service{cfg: c, offers: map[string]*offer{}, unreachable: map[string]time.Time{}}
+	s.slots.wake = make(chan struct{}, 1)
+	s.orders = promauto.With(c.Registerer).NewCounterVec(prometheus.CounterOpts{
+		Name: "aquifer_carried_calls_total",
+		Help: "Requests that an owner has asked this node to send for its client, by outcome: reported, stranded, declined.",
+	}, []string{"outcome"})
+	return s
+}

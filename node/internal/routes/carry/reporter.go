@@ -1,0 +1,132 @@
+package carry
+
+import (
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
+	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
+)
+
+const (
+	// progressInterval is well below the silence after which an owner takes a backend for stalled.
+	progressInterval = 3 * time.Second
+	// maxPendingBytes is the size from which a report does not wait.
+	maxPendingBytes = 32 << 10
+	// reportTimeout is how long an owner that reads nothing may delay the client.
+	reportTimeout = 5 * time.Second
+)
+
+// reporter writes the response to an order. It is safe for concurrent use.
+//
+// A part that follows a silence is reported at once, and later ones at an interval. The owner therefore never sees a longer
+// silence than the backend's own, or than that interval.
+//
+// Of consecutive parts with only generated output, it reports the last. It replaces each event of the others with an empty
+// one, so that the owner counts the same events, and estimates the same tokens.
+type reporter struct {
+	interval time.Duration
+	lost     atomic.Bool // the connection has failed
+
+	mu      sync.Mutex       // guards the fields below
+	out     *httpcopy.Writer // nil after the last report
+	empty   string           // an empty event
+	next    report
+	latest  []byte // the latest part, if that has only output
+	events  int    // in latest
+	timer   *time.Timer
+	waiting bool // the timer runs
+}
+
+// newReporter returns the reporter for a request with the given timeout, which may be 0.
+func newReporter(w http.ResponseWriter, timeout time.Duration) *reporter {
+	r := &reporter{interval: progressInterval, out: httpcopy.NewWriter(w, reportTimeout)}
+	if timeout > 0 {
+		r.interval = min(r.interval, timeout/4)
+	}
+	w.Header()["Content-Type"] = []string{"application/cbor-seq"}
+	w.Header()["X-Accel-Buffering"] = []string{"no"}
+	return r
+}
+
+func (r *reporter) fail()        { r.lost.Store(true) }
+func (r *reporter) failed() bool { return r.lost.Load() }
+
+// begin reports the headers of the response.
+func (r *reporter) begin(resp *http.Response, carriable bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.empty = llm.FormatOf(resp.Header).EmptyEvent()
+	r.next = report{
+		Status: resp.StatusCode, Header: resp.Header, Length: resp.ContentLength, Trailer: resp.Trailer, Carriable: carriable,
+	}
+	r.flush()
+}
+
+// add reports a part of the body as it is.
+func (r *reporter) add(part []byte, urgent bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.keepLatest()
+	r.next.Data = append(r.next.Data, part...)
+	if urgent || !r.waiting || len(r.next.Data) >= maxPendingBytes {
+		r.flush()
+	}
+}
+
+// addPlain is add for a part that has only generated output, in the given number of events.
+func (r *reporter) addPlain(part []byte, events int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.next.Elided = r.next.Elided || len(r.latest) > 0
+	for range r.events {
+		r.next.Data = append(r.next.Data, r.empty...)
+	}
+	r.latest, r.events = append(r.latest[:0], part...), events
+	if !r.waiting || len(r.next.Data) >= maxPendingBytes {
+		r.flush()
+	}
+}
+
+func (r *reporter) keepLatest() {
+	r.next.Data = append(r.next.Data, r.latest...)
+	r.latest, r.events = r.latest[:0], 0
+}
+
+// flush sends the next report, and starts the interval.
+func (r *reporter) flush() {
+	r.keepLatest()
+	if !r.failed() && r.out.Send(encode(&r.next)) != nil {
+		r.fail()
+	}
+	r.next, r.waiting = report{Data: r.next.Data[:0]}, true
+	if r.timer == nil {
+		r.timer = time.AfterFunc(r.interval, r.tick)
+	} else {
+		r.timer.Reset(r.interval)
+	}
+}
+
+func (r *reporter) tick() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.waiting = false
+	if r.out != nil && len(r.next.Data)+len(r.latest) > 0 {
+		r.flush()
+	}
+}
+
+// end adds the rest of the body to the last report. The server sends it when the handler returns.
+func (r *reporter) end(last report) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.keepLatest()
+	last.Data, last.Elided = r.next.Data, r.next.Elided
+	_ = r.out.Write(encode(&last)) // an owner that misses it has lost the connection
+	r.out = nil
+	if r.timer != nil {
+		r.timer.Stop()
+	}
+}
