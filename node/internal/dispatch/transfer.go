@@ -6,7 +6,6 @@ import (
 	"io"
 	"math"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/egress"
@@ -59,7 +58,7 @@ func (t *transfer) receive(resp *http.Response) (stands bool) {
 // detach returns the body of a standing stream, which end leaves open.
 func (t *transfer) detach(body io.ReadCloser) io.ReadCloser {
 	t.detached = true
-	return &standingBody{body: body, cancel: t.cancel}
+	return &standingBody{body: body, cancel: t.cancel, lock: make(chan struct{}, 1)}
 }
 
 // PassHangUp implements hangup.Exchange.
@@ -105,13 +104,13 @@ func (b fromClient) Read(p []byte) (int, error) {
 type standingBody struct {
 	cancel context.CancelCauseFunc
 
-	mu   sync.Mutex // guards body, which is nil after Close
+	lock chan struct{} // guards body, which is nil after Close; virtual time cannot pass a wait for a mutex
 	body io.ReadCloser
 }
 
 func (b *standingBody) Read(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.lock <- struct{}{}
+	defer func() { <-b.lock }()
 	if b.body == nil {
 		return 0, http.ErrBodyReadAfterClose
 	}
@@ -120,8 +119,8 @@ func (b *standingBody) Read(p []byte) (int, error) {
 
 func (b *standingBody) Close() error {
 	b.cancel(nil) // ends a read, and so frees the lock
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	b.lock <- struct{}{}
+	defer func() { <-b.lock }()
 	body := b.body
 	if body == nil {
 		return nil

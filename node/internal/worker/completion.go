@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -206,7 +207,9 @@ func (e *Ending) recorded(ctx context.Context, f Final, s job.Snapshot) {
 	if e.traces(f.Job) {
 		e.Tracer.JobEnded(s, f.End.Last != nil)
 	}
-	e.Calls.Finished(ctx, e.Calls.AsCall(f.Job), &f.End, &f.request)
+	if !f.Job.HasOffer() || !slices.ContainsFunc(f.From.Attempts, interrupted) { // else its carrier has counted it
+		e.Calls.Finished(ctx, e.Calls.AsCall(f.Job), &f.End, &f.request)
+	}
 	if e.Finished != nil {
 		e.Finished(s)
 	}
@@ -278,3 +281,6 @@ func (e *Ending) Expire(ctx context.Context, s job.Snapshot, keep time.Duration)
 		},
 	})
 }
+
+// interrupted reports whether an attempt has ended with the node's process.
+func interrupted(a job.Attempt) bool { return a.Error == job.CrashedWorker }

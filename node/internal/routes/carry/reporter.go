@@ -2,7 +2,6 @@ package carry
 
 import (
 	"net/http"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,7 +29,7 @@ type reporter struct {
 	interval time.Duration
 	lost     atomic.Bool // the connection has failed
 
-	mu      sync.Mutex       // guards the fields below
+	lock    chan struct{}    // guards the fields below, also during a write; virtual time cannot pass a wait for a mutex
 	out     *httpcopy.Writer // nil after the last report
 	empty   string           // an empty event
 	next    report
@@ -42,7 +41,7 @@ type reporter struct {
 
 // newReporter returns the reporter for a request with the given timeout, which may be 0.
 func newReporter(w http.ResponseWriter, timeout time.Duration) *reporter {
-	r := &reporter{interval: progressInterval, out: httpcopy.NewWriter(w, reportTimeout)}
+	r := &reporter{interval: progressInterval, lock: make(chan struct{}, 1), out: httpcopy.NewWriter(w, reportTimeout)}
 	if timeout > 0 {
 		r.interval = min(r.interval, timeout/4)
 	}
@@ -51,13 +50,14 @@ func newReporter(w http.ResponseWriter, timeout time.Duration) *reporter {
 	return r
 }
 
+func (r *reporter) unlock()      { <-r.lock }
 func (r *reporter) fail()        { r.lost.Store(true) }
 func (r *reporter) failed() bool { return r.lost.Load() }
 
 // begin reports the headers of the response.
 func (r *reporter) begin(resp *http.Response, carriable bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.lock <- struct{}{}
+	defer r.unlock()
 	r.empty = llm.FormatOf(resp.Header).EmptyEvent()
 	r.next = report{
 		Status: resp.StatusCode, Header: resp.Header, Length: resp.ContentLength, Trailer: resp.Trailer, Carriable: carriable,
@@ -67,8 +67,8 @@ func (r *reporter) begin(resp *http.Response, carriable bool) {
 
 // add reports a part of the body as it is.
 func (r *reporter) add(part []byte, urgent bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.lock <- struct{}{}
+	defer r.unlock()
 	r.keepLatest()
 	r.next.Data = append(r.next.Data, part...)
 	if urgent || !r.waiting || len(r.next.Data) >= maxPendingBytes {
@@ -78,8 +78,8 @@ func (r *reporter) add(part []byte, urgent bool) {
 
 // addPlain is add for a part that has only generated output, in the given number of events.
 func (r *reporter) addPlain(part []byte, events int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.lock <- struct{}{}
+	defer r.unlock()
 	r.next.Elided = r.next.Elided || len(r.latest) > 0
 	for range r.events {
 		r.next.Data = append(r.next.Data, r.empty...)
@@ -110,8 +110,8 @@ func (r *reporter) flush() {
 }
 
 func (r *reporter) tick() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.lock <- struct{}{}
+	defer r.unlock()
 	r.waiting = false
 	if r.out != nil && len(r.next.Data)+len(r.latest) > 0 {
 		r.flush()
@@ -120,8 +120,8 @@ func (r *reporter) tick() {
 
 // end adds the rest of the body to the last report. The server sends it when the handler returns.
 func (r *reporter) end(last report) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.lock <- struct{}{}
+	defer r.unlock()
 	r.keepLatest()
 	last.Data, last.Elided = r.next.Data, r.next.Elided
 	_ = r.out.Write(encode(&last)) // an owner that misses it has lost the connection
