@@ -111,6 +111,7 @@ type group struct {
 	ref       Ref
 	followers map[job.ID]stage
 	known     job.KnownMembers
+	census    *census // may be nil
 
 	// awaited has the unfinished members that the latest check has found here. The next check follows their end.
 	awaited map[job.ID]struct{}
@@ -127,7 +128,7 @@ type group struct {
 	settled    *View
 	releasedAt time.Time
 
-	watchers int
+	watchers int           // counts the calls of Watch and Prepare
 	changed  chan struct{} // closed when a member changes; nil unless a watcher waits
 }
 
@@ -179,32 +180,10 @@ func (s *Service) Recover(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Prepare sets Job.Awaits of a new follower, and extends its default deadline. It waits for the nodes that respond.
-func (s *Service) Prepare(ctx context.Context, j *job.Job) {
-	v := s.search(ctx, s.retaining(RefOf(j.Request.UserID, j.Request.After)))
-	if j.Awaits != nil { // a rerun has that of its original
-		v.Known = addKnown(v.Known, *j.Awaits)
-	}
-	j.Awaits = &v.Known
-	if j.Request.ExecuteBefore != 0 {
-		return
-	}
-	var latest int64
-	for _, m := range v.Members {
-		if !m.Status.Ended() {
-			latest = max(latest, m.Deadline)
-		}
-	}
-	if len(v.Absent)+len(v.Silent) > 0 { // those nodes may have members with the default deadline
-		latest = max(latest, j.CreatedAt+s.QueuedTTL.Milliseconds())
-	}
-	j.Deadline = max(j.Deadline, latest+s.QueuedTTL.Milliseconds())
-}
-
 // Accepted must be called once a new job that names a group is stored. It reports whether it has cancelled the job,
 // because the group is cancelled.
 func (s *Service) Accepted(ctx context.Context, j *job.Job) (cancelled bool) {
-	s.memberChanged(j, func(*group) {})
+	s.memberChanged(j, func(g *group) { g.census = nil })
 	s.follow(j)
 	if !s.Cancels(j) {
 		return false
@@ -234,7 +213,7 @@ func (s *Service) Left(j *job.Job) {
 }
 
 func (s *Service) memberMoved(g *group) {
-	g.moved = true
+	g.moved, g.census = true, nil
 	s.wake(g)
 }
 
@@ -245,6 +224,9 @@ func (s *Service) Finished(j *job.Job) {
 	}
 	s.unfollow(j)
 	s.memberChanged(j, func(g *group) {
+		if g.census != nil {
+			g.census.latestEnded = max(g.census.latestEnded, j.Deadline)
+		}
 		if g.checking {
 			g.ended = append(g.ended, j.ID)
 			return
