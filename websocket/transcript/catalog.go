@@ -19,7 +19,8 @@ type Catalog interface {
 	// unless the store cannot split a small group. A transcript that exists throughout the listing appears at least once.
 	List(ctx context.Context, cursor string, limit int) (page []Summary, next string, err error)
 	// ListUser is List for the transcripts whose UserOf is user, and costs no more for those of other users. Its pages
-	// include those others until the store has indexed the transcripts of earlier releases.
+	// include those others until the store has indexed the transcripts of earlier releases. If next is the text of a
+	// Key, the pages must be in the order of the keys, and the text of any Key must be a cursor.
 	ListUser(ctx context.Context, user, cursor string, limit int) (page []Summary, next string, err error)
 	// CountUnattributed returns about how many transcripts have no user, or 0 while ListUser lists them.
 	CountUnattributed(ctx context.Context) (int, error)

@@ -39,6 +39,7 @@ type userRequest struct {
 	Scope fanout.Scope
 	// Delete deletes them all, and CountJobs only counts this node's PendingJobs and Unattributed.
 	// Otherwise Sessions gets those after the key After, at most one more than Limit.
+	// With a Limit, the response's Hosts and Unattributed may be incomplete.
 	Delete, CountJobs bool
 	After             string
 	Limit             int
@@ -229,6 +230,12 @@ func (rd *Reader) inRegion(ctx context.Context, q userRequest) (done userRequest
 		}
 		done.Unreachable = union(done.Unreachable, page.Unreachable)
 		cursor = page.NextCursor
+		if _, err := transcript.ParseKey(cursor); err == nil && q.Limit > 0 { // the pages are in the order of the keys
+			cursor = max(cursor, q.After)
+			if done.Sessions = distinct(done.Sessions); len(done.Sessions) > q.Limit {
+				break
+			}
+		}
 	}
 	done.Sessions = distinct(done.Sessions)
 	if !q.Delete {
