@@ -142,13 +142,6 @@ func (t *txn) expireAt(s sessionKey, at uint64) error {
 	return t.batch.Set(s.expiry(at), nil, nil)
 }
 
-// remove deletes the transcript whose head is h.
-func (t *txn) remove(s sessionKey, h head) error {
-	t.deleted = true
-	delete(t.db.cache.sessions, s)
-	return errors.Join(t.batch.Delete(s.inIndex(h.User), nil), t.batch.DeleteRange(s.prefix(0), s.prefix(0xff), nil))
-}
-
 func (t *txn) open(s sessionKey, session string) (transcript.State, error) {
 	h, err := t.current(s, session, protocol.Cursor{}, false)
 	if err != nil || h.Unsettled == 0 {
