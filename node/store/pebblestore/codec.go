@@ -51,8 +51,9 @@ func newCodec() (codec, error) {
 // encode appends the record of v to buf.
 func (c codec) encode(buf *bytes.Buffer, v any, order job.Order) error {
 	buf.WriteByte(recordVersion)
-	if err := c.enc.MarshalToBuffer(v, buf); err != nil {
-		return fmt.Errorf("encode %T: %w", v, err)
+	e := encoder{library: c.enc, buf: buf}
+	if e.record(v); e.err != nil {
+		return fmt.Errorf("encode %T: %w", v, e.err)
 	}
 	buf.Write(order.AppendKey(buf.AvailableBuffer()))
 	return nil
