@@ -24,16 +24,15 @@ func AsksForStream(url string, body []byte) bool {
 // MayAskForStream is a cheap guess whether a request to any model API asks for a stream. It does not parse the body, and so
 // also finds a nested member.
 func MayAskForStream(url string, body []byte) bool {
+	path, _, _ := strings.Cut(url, "?")
+	byDefault := isOllamaGeneration(path) || strings.HasSuffix(path, ":streamGenerateContent")
 	for rest, found := body, true; found; {
 		_, rest, found = bytes.Cut(rest, []byte(`stream"`)) // a search that starts with a quote is slow in JSON
 		value := bytes.TrimLeft(rest, ": \t\r\n")
 		if bytes.HasPrefix(value, []byte("true")) {
 			return true
 		}
-		if bytes.HasPrefix(value, []byte("false")) {
-			return false
-		}
+		byDefault = byDefault && !bytes.HasPrefix(value, []byte("false"))
 	}
-	path, _, _ := strings.Cut(url, "?")
-	return isOllamaGeneration(path) || strings.HasSuffix(path, ":streamGenerateContent")
+	return byDefault
 }

@@ -28,6 +28,9 @@ func TestTokensDoNotPassTheOwner(t *testing.T) {
 		if !result.BodyTruncated || result.Body == "" || !strings.HasPrefix(c.Body, result.Body) {
 			t.Errorf("the job's result is not a marked start of the answer: %+v", result)
 		}
+		if !strings.Contains(string(result.Headers), "X-Aquifer-Cluster-Carrier: "+s.Node.Name) {
+			t.Errorf("the job's result does not name its carrier: %s", result.Headers)
+		}
 		s.wantUsage("ada", 1, 300)
 	}, withSlots(4))
 }

@@ -157,7 +157,9 @@ const attemptColumns = [
 
 function response(result) {
   const body = result.decoded_body ?? result.body;
-  const truncated = body ? "The stored body is truncated." : "The node has not kept the body.";
+  const carrier = result.headers?.["X-Aquifer-Cluster-Carrier"];
+  const start = carrier ? `${carrier} carried this stream, so only its start is stored.` : "The stored body is truncated.";
+  const truncated = body ? start : "The node has not kept the body.";
   const footer = [
     result.decoded_body ? "The body is shown decompressed." : result.body_encoding && "The body is shown in base64.",
     result.body_truncated ? truncated : result.decoded_truncated && "Only its start is shown.",
