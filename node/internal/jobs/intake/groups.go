@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/jobs/bulk"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -28,6 +29,9 @@ func (in *Intake) acceptGrouped(ctx context.Context, s Submission, j *job.Job) (
 		got, stored, err = in.acceptOrdered(ctx, s, j)
 	default:
 		got, stored, err = in.acceptJob(ctx, s, j)
+	}
+	if err == nil && !j.Request.Ordered() { // the next job need not wait for the disk sync of a cancellation
+		bulk.TicketOf(ctx).Leave(bulk.Enqueue)
 	}
 	if stored && in.Groups.Accepted(ctx, j) {
 		got.Status, got.Cancelled = job.Failed, true
