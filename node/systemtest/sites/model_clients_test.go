@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/testkit/llmsim"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
@@ -25,6 +26,8 @@ const sdkTimeout, sdkRetries = 10 * time.Minute, 2
 type modelResult struct {
 	tallies map[*modelGroup]*modelTally
 	peak    int // the most calls at the server
+	server  llmsim.Totals
+	counted int64 // the tokens in the contender's usage report
 }
 
 // modelTally is the outcome of a group's calls.
@@ -55,9 +58,27 @@ func (w *workload) play(t *testing.T, seed uint64, start contender) (result mode
 			}
 		}
 		clients.Wait()
-		result.peak = server.peak
+		result.peak, result.server = server.peak, server.engine.Totals()
+		if api, isNode := strings.CutSuffix(urls[0], ":8088"); isNode {
+			result.counted = countedTokens(t, api, transport)
+		}
 	})
 	return result
+}
+
+func countedTokens(t *testing.T, api string, transport http.RoundTripper) (tokens int64) {
+	c, err := client.New(api, transport)
+	if err != nil {
+		t.Fatal(err)
+	}
+	report, err := c.Usage(t.Context(), client.UsageQuery{})
+	if err != nil {
+		t.Error(err)
+	}
+	for _, row := range report.Usage {
+		tokens += row.TotalTokens
+	}
+	return tokens
 }
 
 type modelClient struct {

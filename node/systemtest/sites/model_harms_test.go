@@ -59,6 +59,8 @@ func (t *modelTally) String() string {
 func (c modelComparison) details() string {
 	text := fmt.Appendf(nil, "server: %s, room %t, most calls %d directly and %d through the contender\n",
 		c.server, c.hasRoom(), c.direct.peak, c.contender.peak)
+	text = fmt.Appendf(text, "prompt tokens %d, cached %d directly and %d through the contender, which has counted %d with the output\n",
+		c.contender.server.PromptTokens, c.direct.server.CachedTokens, c.contender.server.CachedTokens, c.contender.counted)
 	for _, g := range c.groups {
 		text = fmt.Appendf(text, "group %s\n  direct    %s\n  contender %s\n", g, c.direct.tallies[g], c.contender.tallies[g])
 	}
