@@ -21,6 +21,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/api/auth"
 	"github.com/aquifer-fleet/aquifer/node/internal/lifecycle"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/carry"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/connlimit"
 )
@@ -40,6 +41,7 @@ type env struct {
 
 	draining atomic.Bool
 	via      atomic.Pointer[routes.Service] // nil until the routes exist
+	carry    atomic.Pointer[carry.Service]  // likewise, and nil without a cluster
 	tokens   atomic.Pointer[auth.Tokens]    // nil until the API exists
 }
 

@@ -102,8 +102,11 @@ func (w *limitWiring) addBackendPauses(ctx context.Context) error {
 		Store: w.storage.store, TableInMemory: w.storage.pairs == nil,
 	}
 	cfg.Released = func() { w.jobs.queue.Reconfigure(nil) }
-	cfg.Answers = func(pool, member string, since time.Time) int { return w.answers(job.PoolHost(pool), member, since) }
-	w.jobs.targets.Answers = func(host string, since time.Time) int { return w.answers(host, "", since) }
+	answers := func(host, member string, since time.Time) int {
+		return w.answers(host, member, since) + w.carry.Load().Stranded(host, member)
+	}
+	cfg.Answers = func(pool, member string, since time.Time) int { return answers(job.PoolHost(pool), member, since) }
+	w.jobs.targets.Answers = func(host string, since time.Time) int { return answers(host, "", since) }
 	cfg.RouteHosts = func() []string { return w.currentRoutes().Hosts() }
 	others := w.peers.fanout
 	others.Census = senders{others.Census, w.peers}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/models/keymask"
 	"github.com/aquifer-fleet/aquifer/node/internal/routes/routing"
@@ -24,7 +26,8 @@ func (l *lease) useBackendKey(c *dispatch.Call) {
 
 // Address prepares a request that another node has scheduled for the member c.Backend, and adds that member's API key if
 // the request has routing.KeyPlacesHeader. It returns false if this node lacks the member, or knows it with another
-// address or without an API key.
+// address, or with another API key than that of c.KeyDigest. The rejection of an outdated key would disable the member
+// for the whole cluster.
 func (r *Registry) Address(id string, c *dispatch.Call) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -40,15 +43,16 @@ func (r *Registry) Address(id string, c *dispatch.Call) bool {
 	if !slices.ContainsFunc(c.Headers, routing.IsKeyPlaces) {
 		return true
 	}
+	wanted := c.KeyDigest
 	authorize(c, &m.backend)
-	return c.HasAPIKey
+	return c.HasAPIKey && c.KeyDigest == wanted
 }
 
 // authorize adds a backend's API key, if it has one, to a request with an absolute URL, and masks the key in all that comes back.
 // c.Observe must not be replaced afterwards.
 func authorize(c *dispatch.Call, b *routing.Backend) {
 	c.URL, c.Headers = b.Authorize(c.URL, c.Headers)
-	c.HasAPIKey = b.APIKey != ""
+	c.HasAPIKey, c.KeyDigest = b.APIKey != "", uint32(xxhash.Sum64String(string(b.APIKey)))
 	keymask.New(string(b.APIKey)).Protect(c)
 }
 

@@ -56,7 +56,9 @@ type attempt struct {
 }
 
 // Wrap returns the Sender for a marked call.
-func (g *Guard) Wrap(next Sender, j *job.Job) Sender {
+func (g *Guard) Wrap(next Sender, j *job.Job) Sender { return g.newAttempt(next, j) }
+
+func (g *Guard) newAttempt(next Sender, j *job.Job) *attempt {
 	q := &j.Request
 	access, path := mark.Of(q)
 	a := &attempt{next: next, job: j, op: objects.OperationOf(q.Method, path), access: access}

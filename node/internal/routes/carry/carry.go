@@ -28,6 +28,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/network/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 )
 
@@ -61,6 +62,7 @@ type Config struct {
 	OnRevoked func(user string, requested time.Time, end func()) (stop func())
 	// Stopping reports whether the node's shutdown no longer waits for its calls.
 	Stopping   func() bool
+	Isolation  *isolation.Guard
 	Calls      *calls.Recorder
 	Registerer prometheus.Registerer
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
@@ -169,7 +170,8 @@ func (o *offer) WriteHeader(status int) {
 		o.sendStream(st, status)
 		return
 	case o.wasCancelled(st):
-	case h[cluster.OwnerHeader] == nil, st.reporter.failed(): // the response is only the error of the forwarding
+	case h[cluster.OwnerHeader] == nil, // the forwarding has failed
+		status == http.StatusBadGateway && (st.reporter.failed() || !chans.Poll(st.done)): // the owner has given up on this node
 		if resp := st.takeOver(o.client.Context()); resp != nil {
 			replaceError(h, resp)
 			o.sendStream(st, resp.StatusCode)

@@ -11,6 +11,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/network/egress"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation/mark"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -41,7 +42,6 @@ func (s *Service) ServeOrder(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(status)
 		return
 	}
-	defer close(st.done)
 	defer s.slots.remove(st)
 	s.slots.add(st)
 	stop := context.AfterFunc(r.Context(), func() {
@@ -57,7 +57,7 @@ func (s *Service) callFor(offer *offer, o *order) (c *dispatch.Call, ok bool) {
 	s.mu.Lock()
 	unreachable := time.Now().Before(s.unreachable[cmp.Or(o.Backend, offer.Route.URL)])
 	s.mu.Unlock()
-	c = &dispatch.Call{URL: o.URL, Host: o.Host, Headers: o.Headers, Body: o.Body, Backend: o.Backend}
+	c = &dispatch.Call{URL: o.URL, Host: o.Host, Headers: o.Headers, Body: o.Body, Backend: o.Backend, KeyDigest: o.KeyDigest}
 	switch {
 	case unreachable:
 		return nil, false
@@ -82,7 +82,10 @@ func (o *offer) begin(st *stream, c *dispatch.Call) (status int) {
 	}
 	o.stream = st
 	q := o.Request // the client's goroutine changes it only after close
-	st.record.Request = job.Request{UserID: q.UserID, Route: q.Route, Call: &st.order.Call}
+	st.record.Request = job.Request{
+		UserID: q.UserID, Route: q.Route, PoolID: q.PoolID, Method: q.Method, Call: &st.order.Call,
+		Headers: []job.Header{{Name: mark.Header, Value: st.order.Isolation}},
+	}
 	st.target = q.Target()
 	if c.Method = q.Method; c.Body == nil {
 		c.Body = q.Body
@@ -105,9 +108,11 @@ func (s *Service) finish(st *stream, err error) {
 		s.noteUnreachable(st, err)
 	case st.lacksOwner():
 		outcome, last.Counted = "stranded", true
+		st.witness.Record()
 		st.count(err)
 	}
 	s.orders.WithLabelValues(outcome).Inc()
+	close(st.done) // before the owner can respond to the last report
 	st.reporter.end(last)
 	st.spool.End(err)
 }

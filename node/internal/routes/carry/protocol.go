@@ -68,9 +68,14 @@ type order struct {
 	Whole bool `cbor:"8,keyasint,omitempty"`
 	// Call has what the carrier needs to count the tokens.
 	Call job.Call `cbor:"9,keyasint"`
+	// KeyDigest is that of dispatch.Call.
+	KeyDigest uint32 `cbor:"10,keyasint,omitempty"`
+	// Isolation is the value of the call's mark.Header, or "".
+	Isolation string `cbor:"11,keyasint,omitempty"`
 }
 
-// report is one of the values in the response to an order. The first has a Status, unless it is also the last.
+// report is one of the values in the response to an order. Those of interim responses come first. The next has the
+// final Status, unless it is the last.
 type report struct {
 	Status int         `cbor:"1,keyasint,omitempty"`
 	Header http.Header `cbor:"2,keyasint,omitempty"`

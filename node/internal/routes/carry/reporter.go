@@ -11,7 +11,7 @@ import (
 
 const (
 	// progressInterval is well below the silence after which an owner takes a backend for stalled.
-	progressInterval = 3 * time.Second
+	progressInterval = 4 * time.Second
 	// maxPendingBytes is the size from which a report does not wait.
 	maxPendingBytes = 32 << 10
 	// reportTimeout is how long an owner that reads nothing may delay the client.
@@ -54,7 +54,7 @@ func (r *reporter) unlock()      { <-r.lock }
 func (r *reporter) fail()        { r.lost.Store(true) }
 func (r *reporter) failed() bool { return r.lost.Load() }
 
-// begin reports the headers of the response.
+// begin reports the headers of a response.
 func (r *reporter) begin(resp *http.Response, carriable bool) {
 	r.lock <- struct{}{}
 	defer r.unlock()
@@ -130,3 +130,17 @@ func (r *reporter) end(last report) {
 		r.timer.Stop()
 	}
 }
+
+// interimReports is the http.ResponseWriter for a backend's interim responses.
+type interimReports struct {
+	reporter *reporter
+	header   http.Header
+}
+
+func (i interimReports) Header() http.Header { return i.header }
+
+func (i interimReports) WriteHeader(status int) {
+	i.reporter.begin(&http.Response{StatusCode: status, Header: i.header}, false)
+}
+
+func (interimReports) Write([]byte) (int, error) { return 0, http.ErrBodyNotAllowed }

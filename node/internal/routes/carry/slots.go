@@ -9,6 +9,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
+	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
 // A dead owner's leases on the slots of its peers last for over a second (see package lending). Its carriers notice its
@@ -154,4 +155,20 @@ func (s *Service) ServeSlots(w http.ResponseWriter, r *http.Request) {
 	}
 	t.peers[from] = announcement{slots, time.Now().Add(announcementTTL)}
 	s.occupy()
+}
+
+// Stranded returns the number of this node's stranded streams at a host, or at one member of it unless backend is "".
+// s may be nil.
+func (s *Service) Stranded(host, backend string) (streams int) {
+	if s == nil {
+		return 0
+	}
+	s.slots.mu.Lock()
+	defer s.slots.mu.Unlock()
+	for at, n := range s.slots.own {
+		if (job.Lane{Target: at.Target}).Host() == host && (backend == "" || backend == at.Backend) {
+			streams += n
+		}
+	}
+	return streams
 }

@@ -12,9 +12,12 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/network/egress"
+	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/provider/llm"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
+	"github.com/aquifer-fleet/aquifer/node/internal/models/isolation"
+	"github.com/aquifer-fleet/aquifer/node/internal/routes/relay"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/calls"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
@@ -37,17 +40,18 @@ type stream struct {
 	reporter *reporter
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
-	done     chan struct{} // closed after the last report
+	done     chan struct{} // closed when the request has ended
 	standing atomic.Bool   // the response holds no slot
 
 	// The client gets opening, and then the spool.
 	spool  *sink.Spool
 	reader *sink.Reader
 
-	responded chan struct{}  // closed once the fields below are set, or the request has failed
+	responded chan struct{}  // closed once the fields below are set, under mu, or the request has failed
 	resp      *http.Response // nil without a response
 	events    *llm.Reader
-	carriable bool // the client may get this node's copy of the body
+	witness   *isolation.Witness // nil unless the route isolates the call
+	carriable bool               // the client may get this node's copy of the body
 
 	mu       sync.Mutex // guards the fields below; the client's goroutine owns opening once accepted is set
 	accepted bool       // the client gets this node's copy
@@ -94,9 +98,15 @@ func (st *stream) run(c *dispatch.Call) (err error) {
 // send sends the request, and reports the response's headers.
 func (st *stream) send(c *dispatch.Call) error {
 	defer close(st.responded)
+	var interim *httpcopy.Interim
+	if st.offer.Transfer.Web {
+		interim = httpcopy.NewInterim(interimReports{st.reporter, http.Header{}}, relay.IsNodeState)
+		defer interim.Stop()
+	}
 	resp, err := st.offer.service.cfg.Client.Do(st.ctx, egress.Request{
 		Method: c.Method, URL: c.URL, Address: c.Address, Server: c.Server, Host: c.Host, Body: c.Body,
-		Once: st.offer.Transfer.Web, // the owner counts the sends of a web request
+		Once:    st.offer.Transfer.Web, // the owner counts the sends of a web request
+		Interim: interim, KeepSpelling: interim != nil,
 		Header: func(yield func(string, string) bool) {
 			for _, h := range c.Headers {
 				if !yield(h.Name, h.Value) {
@@ -114,9 +124,12 @@ func (st *stream) send(c *dispatch.Call) error {
 	if resp.Body == http.NoBody {
 		resp.ContentLength = 0
 	}
-	st.resp = resp
+	if st.order.Isolation != "" {
+		st.witness = st.offer.service.cfg.Isolation.Witness(&st.record, resp)
+	}
 	st.events = llm.NewReader(resp.Body, resp.Header, !st.order.Call.Plain && llm.HoldsResult(resp.StatusCode))
 	st.mu.Lock()
+	st.resp = resp
 	st.carriable = st.accepted || resp.ContentLength < 0 && isStream(resp.StatusCode, resp.Header)
 	st.mu.Unlock()
 	st.reporter.begin(resp, st.carriable)
@@ -133,6 +146,9 @@ func (st *stream) readBody(progressed func()) error {
 			return err
 		}
 		progressed()
+		if st.reporter.failed() {
+			st.witness.Record()
+		}
 		part := buf[:n]
 		accepted, held := st.hold(part)
 		events, plain := st.events.OnlyOutputSince(before)
@@ -175,8 +191,15 @@ func (st *stream) accept() {
 
 // takeOver is accept for a stream whose owner was lost before it responded. It returns nil if there is no copy for the client.
 func (st *stream) takeOver(ctx context.Context) *http.Response {
-	st.accept()
-	if !chans.Await(ctx, st.responded) || !st.carriable {
+	st.mu.Lock()
+	isRelayed := st.resp != nil && !st.carriable // the owner has got the only copy
+	st.accepted = !isRelayed
+	st.mu.Unlock()
+	if isRelayed {
+		return nil
+	}
+	st.reporter.fail()
+	if !chans.Await(ctx, st.responded) {
 		return nil
 	}
 	return st.resp

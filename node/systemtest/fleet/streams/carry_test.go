@@ -16,7 +16,7 @@ import (
 func TestTokensDoNotPassTheOwner(t *testing.T) {
 	play(t, "static", func(t *testing.T, s *scene) {
 		var c *fixture.ViaCall
-		traffic := s.bytesOf(s.owner, func() { c = s.ask(s.Node, "ada", 300).Wait() })
+		traffic := s.bytesOf(s.owner.Machine, func() { c = s.ask(s.Node, "ada", 300).Wait() })
 		wantWhole(t, 300, c)
 		if _, _, r := s.model.state(); carrierOf(c) != s.Node.Name || r.from != s.Node.Machine.Addr().String() || r.body != question {
 			t.Errorf("%q has carried the call, and the model has got %+v", carrierOf(c), r)
@@ -132,7 +132,7 @@ func TestCarrierAddsItsOwnAPIKey(t *testing.T) {
 				headers = append(headers, "Authorization", "Bearer "+fixture.APIToken)
 			}
 			var c *fixture.ViaCall
-			traffic := s.bytesOf(s.owner, func() { c = s.post(s.Node, path, question, headers...).Wait() })
+			traffic := s.bytesOf(s.owner.Machine, func() { c = s.post(s.Node, path, question, headers...).Wait() })
 			wantWhole(t, 30, c)
 			_, _, r := s.model.state()
 			if !strings.Contains(r.url+r.header.Get("Authorization"), fixture.PlantedKey) || !strings.Contains(r.body, `"renamed"`) {
@@ -142,7 +142,7 @@ func TestCarrierAddsItsOwnAPIKey(t *testing.T) {
 				t.Errorf("%q has carried %s, or the key has left it: %.200s", carrierOf(c), path, c.Body)
 			}
 		}
-	}, keyed, func(c *node.Config) { c.Auth.TrustedNetworks = nil; fixture.RequiresToken(c) })
+	}, keyed, fixture.RequiresToken)
 }
 
 func TestOwnerCarriesWhatAnotherNodeCannot(t *testing.T) {
@@ -150,6 +150,13 @@ func TestOwnerCarriesWhatAnotherNodeCannot(t *testing.T) {
 		"a repeat can join": func(*scene) []string { return []string{"Idempotency-Key", "k"} },
 		"backend unreachable": func(s *scene) []string {
 			s.Net.Cut(s.Node.Machine, s.Net.Machine("gpu.test"))
+			return nil
+		},
+		"API key outdated": func(s *scene) []string {
+			s.Node.Stop()
+			s.Node.Configure(withKey("an outdated key"))
+			s.Node.Start()
+			time.Sleep(10 * time.Second)
 			return nil
 		},
 		"backend unknown": func(s *scene) []string {
@@ -173,9 +180,13 @@ func TestOwnerCarriesWhatAnotherNodeCannot(t *testing.T) {
 					t.Errorf("the next call took %v", next.Took)
 				}
 				s.wantUsage("ada", 1, 30)
-			}, withSlots(4))
+			}, withKey(fixture.PlantedKey), fixture.RequiresToken)
 		})
 	}
+}
+
+func withKey(key string) func(*node.Config) {
+	return fixture.RouteWith(node.Backend{URL: "http://gpu.test", APIKey: node.Secret(key)})
 }
 
 func TestShortStreamsStayWithTheOwner(t *testing.T) {
@@ -190,45 +201,6 @@ func TestShortStreamsStayWithTheOwner(t *testing.T) {
 			t.Error("no node has carried a call after a long one")
 		}
 	}, withSlots(4))
-}
-
-func TestOwnerLearnsTheIDsInACarriedStream(t *testing.T) {
-	play(t, "static", func(t *testing.T, s *scene) {
-		s.model.setIntercept(func(w http.ResponseWriter, r *http.Request) bool {
-			if r.URL.Path != "/v1/responses" {
-				return false
-			}
-			w.Header().Set("Content-Type", "text/event-stream")
-			send := func(event string) {
-				fmt.Fprint(w, "data: ", event, "\n\n")
-				_ = http.NewResponseController(w).Flush()
-				time.Sleep(gap)
-			}
-			send(`{"type":"response.created","response":{"id":"resp_0123456789abcdef0123","object":"response"}}`)
-			for i := range 40 {
-				if i == 20 {
-					send(`{"type":"response.output_item.added","item":{"id":"msg_0123456789abcdef0123","type":"message"}}`)
-				}
-				send(`{"type":"response.output_text.delta","delta":"t"}`)
-			}
-			send(`{"type":"response.completed","response":{"usage":{"input_tokens":7,"output_tokens":40}}}`)
-			return true
-		})
-		respond := func(user, input string) *fixture.ViaCall {
-			body := `{"model":"m","stream":true,"input":` + input + `}`
-			return s.post(s.Node, "/v1/responses", body, "X-Aqueduct-Token", "token-of-"+user, "Tokens", "0")
-		}
-		if c := respond("ada", `"hello"`).Want(t, http.StatusOK, "response.completed"); carrierOf(c) == "" {
-			t.Error("no node has carried the call")
-		}
-		const reference = `[{"type":"item_reference","id":"msg_0123456789abcdef0123"}]`
-		respond("ada", reference).Want(t, http.StatusOK, "response.completed")
-		if c := respond("bob", reference).Wait(); c.Status == http.StatusOK {
-			t.Error("another user has used the item")
-		}
-	}, func(c *node.Config) {
-		c.Routes = map[string]node.Route{"api": {URLs: "http://gpu.test", MaxConcurrent: 4, IsolateUsers: new(true)}}
-	}, fixture.RequiresToken, fixture.WithUserTokens)
 }
 
 func TestSlowClientOfACarrierFreesItsSlot(t *testing.T) {

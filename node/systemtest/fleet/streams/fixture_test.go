@@ -207,14 +207,14 @@ func (s *scene) jobOf(user string) client.Job {
 	return s.Get(ids[0])
 }
 
-// bytesOf runs f, and returns what a node has sent and received meanwhile.
-func (s *scene) bytesOf(n *nodetest.Node, f func()) (traffic string) {
+// bytesOf runs f, and returns what a machine has sent and received meanwhile.
+func (s *scene) bytesOf(m *nodetest.Machine, f func()) (traffic string) {
 	var mu sync.Mutex
 	var all strings.Builder
 	s.Net.Tap(func(tr nodetest.Traffic) {
 		mu.Lock()
 		defer mu.Unlock()
-		if tr.From == n.Machine.Name() || tr.To == n.Machine.Name() {
+		if tr.From == m.Name() || tr.To == m.Name() {
 			all.Write(tr.Data)
 		}
 	})

@@ -117,8 +117,8 @@ func TestLostCarrierFreesItsSlots(t *testing.T) {
 				if c := s.ask(s.Node, "bob", 10).Want(t, http.StatusOK, lastEvent); c.Took > 10*time.Second {
 					t.Errorf("the next call took %v", c.Took)
 				}
-				// The latest report was that of the ninth second.
-				if got := s.usageOf("ada"); name == "killed" && got != usage(1, 1, 5, 91) {
+				// The latest report was that of the eighth second.
+				if got := s.usageOf("ada"); name == "killed" && got != usage(1, 1, 5, 81) {
 					t.Errorf("the owner has estimated %s", got)
 				}
 				broken.HangUp()
@@ -126,4 +126,33 @@ func TestLostCarrierFreesItsSlots(t *testing.T) {
 			}, withSlots(1))
 		})
 	}
+}
+
+func TestStreamInItsPrefillOutlastsAPauseOfItsCarrier(t *testing.T) {
+	play(t, "static", func(t *testing.T, s *scene) {
+		calls := []*fixture.ViaCall{s.ask(s.Node, "ada", 50, "Prefill", "3"), s.ask(s.Node, "ada", 50, "Prefill", "12")}
+		time.Sleep(time.Second)
+		s.Node.Freeze()
+		time.Sleep(8 * time.Second)
+		s.Node.Thaw()
+		wantWhole(t, 50, calls...)
+		s.wantUsage("ada", 2, 50)
+	}, withSlots(4))
+}
+
+func TestPausedBackendShowsItsStrandedStreams(t *testing.T) {
+	play(t, "static", func(t *testing.T, s *scene) {
+		calls := s.askCarriers(2, "ada", 200)
+		time.Sleep(time.Second)
+		s.owner.Kill(nodetest.ProcessDeath)
+		time.Sleep(time.Second)
+		if _, err := s.Node.Client().SetPaused(t.Context(), "gpu.test", "", true); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second)
+		if list, err := s.Node.Client().ListTargets(t.Context()); err != nil || list.Backends[0].InFlight != 2 {
+			t.Errorf("the paused backend is shown as %+v, %v", list.Backends, err)
+		}
+		wantWhole(t, 200, calls...)
+	}, withSlots(4))
 }

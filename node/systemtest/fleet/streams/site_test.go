@@ -54,3 +54,21 @@ func TestHangUpReachesTheBackendOfACarriedSiteAnswer(t *testing.T) {
 		}
 	}
 }
+
+func TestCarriedSiteAnswerKeepsItsHintsAndItsSpelling(t *testing.T) {
+	play(t, "static", func(t *testing.T, s *scene) {
+		s.model.setIntercept(func(w http.ResponseWriter, _ *http.Request) bool {
+			w.Header().Set("Link", "</chat.css>; rel=preload")
+			w.WriteHeader(http.StatusEarlyHints)
+			w.Header()["x-WeIrd"] = []string{"1"}
+			return false
+		})
+		var c *fixture.ViaCall
+		got := s.bytesOf(s.Net.Machine("caller.test"), func() {
+			c = s.chat(http.MethodPost, "/chat", "20", "Accept", "text/event-stream").Wait()
+		})
+		if carrierOf(c) == "" || !strings.Contains(got, "103 Early Hints") || !strings.Contains(got, "x-WeIrd") {
+			t.Errorf("the client has got %.900s", got)
+		}
+	}, site)
+}
