@@ -10,7 +10,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
-	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpcopy"
 	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 	"github.com/aquifer-fleet/aquifer/node/internal/dispatch/sink"
@@ -171,7 +170,7 @@ func (o *offer) WriteHeader(status int) {
 		return
 	case o.wasCancelled(st):
 	case h[cluster.OwnerHeader] == nil, // the forwarding has failed
-		status == http.StatusBadGateway && (st.reporter.failed() || !chans.Poll(st.done)): // the owner has given up on this node
+		status == http.StatusBadGateway && !st.hasFailed(): // the owner has given up on this node
 		if resp := st.takeOver(o.client.Context()); resp != nil {
 			replaceError(h, resp)
 			o.sendStream(st, resp.StatusCode)

@@ -112,6 +112,7 @@ func (s *Service) finish(st *stream, err error) {
 		st.count(err)
 	}
 	s.orders.WithLabelValues(outcome).Inc()
+	st.failed = err != nil || st.events.Failure() != nil
 	close(st.done) // before the owner can respond to the last report
 	st.reporter.end(last)
 	st.spool.End(err)

@@ -41,6 +41,7 @@ type stream struct {
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 	done     chan struct{} // closed when the request has ended
+	failed   bool          // set before done is closed
 	standing atomic.Bool   // the response holds no slot
 
 	// The client gets opening, and then the spool.
@@ -204,6 +205,9 @@ func (st *stream) takeOver(ctx context.Context) *http.Response {
 	}
 	return st.resp
 }
+
+// hasFailed reports whether the request has ended without a whole response, or with an error in it.
+func (st *stream) hasFailed() bool { return chans.Poll(st.done) && st.failed }
 
 // lacksOwner reports whether the owner has gone, or may have.
 func (st *stream) lacksOwner() bool {

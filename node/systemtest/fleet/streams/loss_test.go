@@ -130,13 +130,13 @@ func TestLostCarrierFreesItsSlots(t *testing.T) {
 
 func TestStreamInItsPrefillOutlastsAPauseOfItsCarrier(t *testing.T) {
 	play(t, "static", func(t *testing.T, s *scene) {
-		calls := []*fixture.ViaCall{s.ask(s.Node, "ada", 50, "Prefill", "3"), s.ask(s.Node, "ada", 50, "Prefill", "12")}
+		calls := []*fixture.ViaCall{s.ask(s.Node, "bob", 50, "Prefill", "3"), s.ask(s.Node, "ada", 50, "Prefill", "12")}
 		time.Sleep(time.Second)
 		s.Node.Freeze()
 		time.Sleep(8 * time.Second)
 		s.Node.Thaw()
 		wantWhole(t, 50, calls...)
-		s.wantUsage("ada", 2, 50)
+		s.wantUsage("ada", 1, 50)
 	}, withSlots(4))
 }
 

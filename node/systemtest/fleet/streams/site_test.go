@@ -65,7 +65,7 @@ func TestCarriedSiteAnswerKeepsItsHintsAndItsSpelling(t *testing.T) {
 		})
 		var c *fixture.ViaCall
 		got := s.bytesOf(s.Net.Machine("caller.test"), func() {
-			c = s.chat(http.MethodPost, "/chat", "20", "Accept", "text/event-stream").Wait()
+			c = s.chat(http.MethodPost, "/chat", "20", "Accept", "text/event-stream", "Sec-Fetch-Mode", "navigate").Wait()
 		})
 		if carrierOf(c) == "" || !strings.Contains(got, "103 Early Hints") || !strings.Contains(got, "x-WeIrd") {
 			t.Errorf("the client has got %.900s", got)
