@@ -12,6 +12,8 @@ import (
 const (
 	// progressInterval is well below the silence after which an owner takes a backend for stalled.
 	progressInterval = 4 * time.Second
+	// openingDelay is how long the headers of a model's stream wait for its first output, so that one report has both.
+	openingDelay = 100 * time.Millisecond
 	// maxPendingBytes is the size from which a report does not wait.
 	maxPendingBytes = 32 << 10
 	// reportTimeout is how long an owner that reads nothing may delay the client.
@@ -54,15 +56,28 @@ func (r *reporter) unlock()      { <-r.lock }
 func (r *reporter) fail()        { r.lost.Store(true) }
 func (r *reporter) failed() bool { return r.lost.Load() }
 
-// begin reports the headers of a response.
-func (r *reporter) begin(resp *http.Response, carriable bool) {
+// begin reports the headers of a response. If mayWait is set, they wait for openingDelay or an urgent part.
+func (r *reporter) begin(resp *http.Response, carriable, mayWait bool) {
 	r.lock <- struct{}{}
 	defer r.unlock()
 	r.empty = llm.FormatOf(resp.Header).EmptyEvent()
 	r.next = report{
-		Status: resp.StatusCode, Header: resp.Header, Length: resp.ContentLength, Trailer: resp.Trailer, Carriable: carriable,
+		Status: resp.StatusCode, Header: resp.Header, Length: resp.ContentLength, Carriable: carriable,
+		Trailer: resp.Trailer.Clone(), // the end of the body changes it
 	}
-	r.flush()
+	if mayWait {
+		r.wait(openingDelay)
+	} else {
+		r.flush()
+	}
+}
+
+// addOpening is add for events that only announce a response. They are urgent unless the headers are still waiting.
+func (r *reporter) addOpening(part []byte) {
+	r.lock <- struct{}{}
+	urgent := r.next.Status == 0
+	r.unlock()
+	r.add(part, urgent)
 }
 
 // add reports a part of the body as it is.
@@ -101,11 +116,16 @@ func (r *reporter) flush() {
 	if !r.failed() && r.out.Send(encode(&r.next)) != nil {
 		r.fail()
 	}
-	r.next, r.waiting = report{Data: r.next.Data[:0]}, true
+	r.next = report{Data: r.next.Data[:0]}
+	r.wait(r.interval)
+}
+
+func (r *reporter) wait(d time.Duration) {
+	r.waiting = true
 	if r.timer == nil {
-		r.timer = time.AfterFunc(r.interval, r.tick)
+		r.timer = time.AfterFunc(d, r.tick)
 	} else {
-		r.timer.Reset(r.interval)
+		r.timer.Reset(d)
 	}
 }
 
@@ -113,7 +133,8 @@ func (r *reporter) tick() {
 	r.lock <- struct{}{}
 	defer r.unlock()
 	r.waiting = false
-	if r.out != nil && len(r.next.Data)+len(r.latest) > 0 {
+	isPending := r.next.Status != 0 || len(r.next.Data)+len(r.latest) > 0
+	if isPending && r.out != nil {
 		r.flush()
 	}
 }
@@ -122,6 +143,9 @@ func (r *reporter) tick() {
 func (r *reporter) end(last report) {
 	r.lock <- struct{}{}
 	defer r.unlock()
+	if r.next.Status != 0 {
+		r.flush()
+	}
 	r.keepLatest()
 	last.Data, last.Elided = r.next.Data, r.next.Elided
 	_ = r.out.Write(encode(&last)) // an owner that misses it has lost the connection
@@ -140,7 +164,7 @@ type interimReports struct {
 func (i interimReports) Header() http.Header { return i.header }
 
 func (i interimReports) WriteHeader(status int) {
-	i.reporter.begin(&http.Response{StatusCode: status, Header: i.header}, false)
+	i.reporter.begin(&http.Response{StatusCode: status, Header: i.header}, false, false)
 }
 
 func (interimReports) Write([]byte) (int, error) { return 0, http.ErrBodyNotAllowed }

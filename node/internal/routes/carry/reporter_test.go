@@ -92,7 +92,7 @@ func reported(t *testing.T, h http.Header, pieces []string, whole bool) []byte {
 	w := httptest.NewRecorder()
 	st := &stream{order: &order{Whole: whole}, reporter: newReporter(w, 0), accepted: true}
 	st.events = llm.NewReader(io.NopCloser(io.MultiReader(readers...)), h, true)
-	st.reporter.begin(&http.Response{StatusCode: http.StatusOK, Header: h}, true)
+	st.reporter.begin(&http.Response{StatusCode: http.StatusOK, Header: h}, true, true)
 	_ = st.readBody(func() {}) // the body cannot fail
 	st.reporter.end(lastReport(nil))
 	body, err := io.ReadAll(&exchange{reports: io.NopCloser(w.Body), decoder: decoding.NewDecoder(w.Body)})

@@ -133,7 +133,7 @@ func (st *stream) send(c *dispatch.Call) error {
 	st.resp = resp
 	st.carriable = st.accepted || resp.ContentLength < 0 && isStream(resp.StatusCode, resp.Header)
 	st.mu.Unlock()
-	st.reporter.begin(resp, st.carriable)
+	st.reporter.begin(resp, st.carriable, st.carriable && !st.order.Call.Plain)
 	return nil
 }
 
@@ -154,6 +154,8 @@ func (st *stream) readBody(progressed func()) error {
 		accepted, held := st.hold(part)
 		events, plain := st.events.OnlyOutputSince(before)
 		switch {
+		case !accepted && st.events.Opening():
+			st.reporter.addOpening(part)
 		case !accepted, first: // the first event of a site's stream may name its session
 			st.reporter.add(part, err == nil)
 		case st.order.Whole: // the owner must have an ID before the client can use it

@@ -118,7 +118,7 @@ func TestLostCarrierFreesItsSlots(t *testing.T) {
 					t.Errorf("the next call took %v", c.Took)
 				}
 				// The latest report was that of the eighth second.
-				if got := s.usageOf("ada"); name == "killed" && got != usage(1, 1, 5, 81) {
+				if got := s.usageOf("ada"); name == "killed" && got != usage(1, 1, 5, 82) {
 					t.Errorf("the owner has estimated %s", got)
 				}
 				broken.HangUp()
