@@ -158,7 +158,7 @@ RACE = CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -cpu 1 -tags pebb
 
 # SHORT=1 covers the concurrent packages whose tests need no store, because compiling the stores for the detector takes minutes.
 RACE_PACKAGES = ./node/internal/{api,dispatch/...,jobs/intake,limits/admit,pool,queue{,/lending,/targets},web/upload} \
-	./node/internal/{routes{,/proxy,/relay/...},worker{,/webhook}} ./node/events ./cluster ./websocket/{client,internal/...} \
+	./node/internal/{routes{,/carry,/proxy,/relay/...},worker{,/webhook}} ./node/events ./cluster ./websocket/{client,internal/...} \
 	./node/internal/{jobs/operations,limits/{hostlimit,pauses},transport/fleetstate}
 
 # Under the detector no test mostly waits, and real servers miss their timeouts if packages share a core.
