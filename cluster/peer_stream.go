@@ -18,8 +18,8 @@ var ErrNotAccepted = errors.New("the member has not accepted the request")
 // openWait is longer than any attempt's timeout.
 const openWait = 48 * time.Hour
 
-// Open sends a signed POST to one member, and returns the body of its 200 response, which the caller must close. The response may
-// take any time, as long as the member responds to probes.
+// Open sends a signed POST to one member, and returns the body of its 200 response, which the caller must close. The
+// response may take any time, as long as the member responds to probes.
 func (f *Forwarder) Open(ctx context.Context, id, path string, body []byte) (io.ReadCloser, error) {
 	m, ok := f.Owners.candidates.get().member(id)
 	if !ok {
@@ -28,14 +28,16 @@ func (f *Forwarder) Open(ctx context.Context, id, path string, body []byte) (io.
 	ctx, cancel := context.WithCancelCause(liveness.WithKind(ctx, liveness.Patient))
 	resp, err := f.request(ctx, m, http.MethodPost, path, Call{Body: body, ExtraWait: openWait})
 	if err == nil && resp.StatusCode == http.StatusOK {
-		return &openBody{f: f, ctx: ctx, cancel: cancel, resp: resp, watch: f.liveness.Watch(m.peer(), liveness.Patient, cancel)}, nil
+		watch := f.liveness.Watch(m.peer(), liveness.Patient, cancel)
+		return &openBody{f: f, ctx: ctx, cancel: cancel, resp: resp, watch: watch}, nil
 	}
 	defer cancel(nil)
 	rejected := errors.Is(err, errUnsent) || errors.Is(err, errNoSocket) || errors.Is(err, errSignatureRejected)
 	if err == nil {
 		resp.discard()
 		err = fmt.Errorf("status %d", resp.StatusCode)
-		// A conflict is a repeat of an accepted request, and a proxy may have passed the request on before its 502 or 504.
+		// A conflict is a repeat of an accepted request, and a proxy may have passed the request on before its 502 or
+		// 504.
 		mayHaveActed := resp.StatusCode == http.StatusConflict || resp.StatusCode >= http.StatusInternalServerError
 		rejected = !mayHaveActed || resp.StatusCode == http.StatusServiceUnavailable
 	}

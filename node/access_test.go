@@ -118,7 +118,8 @@ var endpoints = []struct {
 	}},
 	// A peer's signature opens every endpoint. These need one if the node has tokens.
 	{trustedWithoutTokens, []string{
-		"/internal/cluster/assent", "POST /internal/carry/cancel", "POST /internal/carry/order", "POST /internal/carry/slots",
+		"/internal/cluster/assent",
+		"POST /internal/carry/cancel", "POST /internal/carry/order", "POST /internal/carry/slots",
 		"/internal/handoff", "/internal/handoff/finished", "/internal/slot/", "/internal/via/", "GET /fleet/node",
 		"GET /fleet/region", "GET /internal/cluster/duplicates/{id}", "GET /internal/jobs/redriven",
 		"GET /internal/cluster/duplicates/{id}/payload",

@@ -21,8 +21,8 @@ func AsksForStream(url string, body []byte) bool {
 	return isOllamaGeneration(path) // Ollama streams by default
 }
 
-// MayAskForStream is a cheap guess whether a request to any model API asks for a stream. It does not parse the body, and so
-// also finds a nested member.
+// MayAskForStream is a cheap guess whether a request to any model API asks for a stream. It does not parse the body,
+// and so also finds a nested member.
 func MayAskForStream(url string, body []byte) bool {
 	path, _, _ := strings.Cut(url, "?")
 	byDefault := isOllamaGeneration(path) || strings.HasSuffix(path, ":streamGenerateContent")

@@ -24,8 +24,8 @@ func (l *lease) useBackendKey(c *dispatch.Call) {
 	authorize(c, &l.backend)
 }
 
-// Address prepares a request that another node has scheduled for the member c.Backend, and adds that member's API key if
-// the request has routing.KeyPlacesHeader. It returns false if this node lacks the member, or knows it with another
+// Address prepares a request that another node has scheduled for the member c.Backend, and adds that member's API key
+// if the request has routing.KeyPlacesHeader. It returns false if this node lacks the member, or knows it with another
 // address, or with another API key than that of c.KeyDigest. The rejection of an outdated key would disable the member
 // for the whole cluster.
 func (r *Registry) Address(id string, c *dispatch.Call) bool {

@@ -15,8 +15,8 @@ const (
 	majorUint, majorNegative, majorBytes, majorText, majorArray, majorMap = 0x00, 0x20, 0x40, 0x60, 0x80, 0xa0
 
 	itemTrue = 0xf5
-	// oneByte is the first number that does not fit into an item's first byte. It announces one more byte there, and its
-	// successors announce two, four and eight.
+	// oneByte is the first number that does not fit into an item's first byte. It announces one more byte there, and
+	// its successors announce two, four and eight.
 	oneByte = 24
 )
 

@@ -54,8 +54,8 @@ type Config struct {
 
 	// Receivers returns the regions to which this one's jobs have recently moved.
 	Receivers func() []string
-	// Answers counts the answers without a slot that a pool's member had begun at a time, and still sends to this node: those on
-	// sockets, and stranded streams.
+	// Answers counts the answers without a slot that a pool's member had begun at a time, and still sends to this node:
+	// those on sockets, and stranded streams.
 	Answers func(pool, member string, since time.Time) int
 	// Released is called when Holds may have stopped returning true.
 	Released func()

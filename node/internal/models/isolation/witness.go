@@ -8,8 +8,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// Witness collects the objects in a response that another node records, in case that node dies. The goroutine that reads
-// the response owns it.
+// Witness collects the objects in a response that another node records, in case that node dies. The goroutine that
+// reads the response owns it.
 type Witness struct {
 	attempt *attempt
 	found   []objects.Ref

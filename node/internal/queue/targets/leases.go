@@ -136,7 +136,8 @@ func (s *Service) SetBalance(key lending.Key, b lending.Balance) {
 	s.queueOf(key.Receiver).Rebalance(key.Host)
 }
 
-// SetStranded sets how many of a host's slots are occupied by streams from one backend that no queue counts. See package carry.
+// SetStranded sets how many of a host's slots are occupied by streams from one backend that no queue counts. See
+// package carry.
 func (s *Service) SetStranded(host, backend string, slots int) {
 	p := s.policy
 	p.mu.Lock()

@@ -11,7 +11,8 @@ import (
 type Service struct {
 	// Resumed, unless nil, ends a host's waits outside the queues. It must be set before the first Pause.
 	Resumed func(ctx context.Context, host string) error
-	// Answers, unless nil, counts the answers without a slot that a host had begun at a time, and still sends. They are in
+	// Answers, unless nil, counts the answers without a slot that a host had begun at a time, and still sends. They are
+	// in
 	// flight while the host is paused. It must be set before the first request.
 	Answers func(host string, since time.Time) int
 

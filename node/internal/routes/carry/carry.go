@@ -9,8 +9,9 @@
 //  4. If the owner accepts the response as a stream, it sends the carrier only its headers. The carrier passes its own
 //     copy of the body to the client. From then on it reports every few seconds, and leaves out most events.
 //
-// The owner ends a stream early only with an explicit cancellation. A broken connection ends nothing: the stream is then
-// stranded. Its carrier finishes it, counts its tokens, and tells the other members which slots it occupies (slots.go).
+// The owner ends a stream early only with an explicit cancellation. A broken connection ends nothing: the stream is
+// then stranded. Its carrier finishes it, counts its tokens, and tells the other members which slots it occupies
+// (slots.go).
 //
 // The tokens are counted at most once. The owner counts them unless the last report says that the carrier has, or the
 // carrier has stopped responding.
@@ -85,7 +86,7 @@ func New(c Config) *Service {
 	s.slots.wake = make(chan struct{}, 1)
 	s.orders = promauto.With(c.Registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "aquifer_carried_calls_total",
-		Help: "Requests that an owner has asked this node to send for its client, by outcome: reported, stranded, declined.",
+		Help: "Orders of owners to send the request of this node's client, by outcome: reported, stranded, declined.",
 	}, []string{"outcome"})
 	return s
 }

@@ -67,7 +67,8 @@ func isStream(status int, h http.Header) bool {
 	return status == http.StatusOK && (isText || llm.FormatOf(h) != llm.Document)
 }
 
-// lengths holds the average number of events in the recent responses of each kind. The zero value is ready for concurrent use.
+// lengths holds the average number of events in the recent responses of each kind. The zero value is ready for
+// concurrent use.
 type lengths struct {
 	mu      sync.Mutex
 	average map[uint64]float64

@@ -29,8 +29,8 @@ type Call struct {
 	Transfer sink.Transfer
 }
 
-// Forward calls toOwner, and offers to carry the call if that is likely to pay. Both return the status that the client has
-// got, or 0 if this node must serve the call.
+// Forward calls toOwner, and offers to carry the call if that is likely to pay. Both return the status that the client
+// has got, or 0 if this node must serve the call.
 func (s *Service) Forward(
 	w http.ResponseWriter, r *http.Request, c Call, toOwner func(http.ResponseWriter, *http.Request) int,
 ) (status int) {
@@ -134,7 +134,8 @@ func (o *offer) wasCancelled(st *stream) bool {
 	return o.cancelled == st.order.ID.Random
 }
 
-// awaitStream returns when the latest stream has ended. After a hang-up, the owner decides when that is, as long as it responds.
+// awaitStream returns when the latest stream has ended. After a hang-up, the owner decides when that is, as long as it
+// responds.
 func (o *offer) awaitStream() {
 	st := o.close()
 	if st == nil {

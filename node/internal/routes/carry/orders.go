@@ -15,10 +15,12 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// A node that has waited for slowFailure to learn that it cannot reach a backend declines the orders for it for declineFor.
+// A node that has waited for slowFailure to learn that it cannot reach a backend declines the orders for it for
+// declineFor.
 const slowFailure, declineFor = time.Second, 5 * time.Minute
 
-// ServeOrder sends the request of an order, and responds with its reports. A 410 makes the owner send the request itself.
+// ServeOrder sends the request of an order, and responds with its reports. A 410 makes the owner send the request
+// itself.
 func (s *Service) ServeOrder(w http.ResponseWriter, r *http.Request) {
 	var o order
 	owner, ok := readMessage(w, r, &o)
@@ -57,7 +59,9 @@ func (s *Service) callFor(offer *offer, o *order) (c *dispatch.Call, ok bool) {
 	s.mu.Lock()
 	unreachable := time.Now().Before(s.unreachable[cmp.Or(o.Backend, offer.Route.URL)])
 	s.mu.Unlock()
-	c = &dispatch.Call{URL: o.URL, Host: o.Host, Headers: o.Headers, Body: o.Body, Backend: o.Backend, KeyDigest: o.KeyDigest}
+	c = &dispatch.Call{
+		URL: o.URL, Host: o.Host, Headers: o.Headers, Body: o.Body, Backend: o.Backend, KeyDigest: o.KeyDigest,
+	}
 	switch {
 	case unreachable:
 		return nil, false

@@ -22,16 +22,16 @@ const (
 
 // reporter writes the response to an order. It is safe for concurrent use.
 //
-// A part that follows a silence is reported at once, and later ones at an interval. The owner therefore never sees a longer
-// silence than the backend's own, or than that interval.
+// A part that follows a silence is reported at once, and later ones at an interval. The owner therefore never sees a
+// longer silence than the backend's own, or than that interval.
 //
-// Of consecutive parts with only generated output, it reports the last. It replaces each event of the others with an empty
-// one, so that the owner counts the same events, and estimates the same tokens.
+// Of consecutive parts with only generated output, it reports the last. It replaces each event of the others with an
+// empty one, so that the owner counts the same events, and estimates the same tokens.
 type reporter struct {
 	interval time.Duration
 	lost     atomic.Bool // the connection has failed
 
-	lock    chan struct{}    // guards the fields below, also during a write; virtual time cannot pass a wait for a mutex
+	lock    chan struct{}    // guards the fields below; virtual time would not pass a wait for a mutex
 	out     *httpcopy.Writer // nil after the last report
 	empty   string           // an empty event
 	next    report

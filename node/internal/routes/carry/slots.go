@@ -81,8 +81,9 @@ func (s *Service) Run(ctx context.Context) error {
 	return nil
 }
 
-// countStranded updates the occupied slots. It returns those that any member may have to leave free, because it may become
-// their route's owner. The limits of other routes stay divided, so their streams count against this node's share.
+// countStranded updates the occupied slots. It returns those that any member may have to leave free, because it may
+// become their route's owner. The limits of other routes stay divided, so their streams count against this node's
+// share.
 func (s *Service) countStranded() (shared occupied, idle bool) {
 	t := &s.slots
 	t.mu.Lock()

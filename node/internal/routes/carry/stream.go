@@ -81,7 +81,8 @@ func (st *stream) run(c *dispatch.Call) (err error) {
 		if how.Stands(st.resp.StatusCode, st.resp.Header) {
 			timer.Stop()
 			st.standing.Store(true)
-			stop := st.offer.service.cfg.OnRevoked(st.record.Request.UserID, st.offer.arrived, func() { st.cancel(nil) })
+			user := st.record.Request.UserID
+			stop := st.offer.service.cfg.OnRevoked(user, st.offer.arrived, func() { st.cancel(nil) })
 			defer stop()
 		}
 		progressed := func() {}
@@ -192,7 +193,8 @@ func (st *stream) accept() {
 	st.accepted = true
 }
 
-// takeOver is accept for a stream whose owner was lost before it responded. It returns nil if there is no copy for the client.
+// takeOver is accept for a stream whose owner was lost before it responded. It returns nil if there is no copy for the
+// client.
 func (st *stream) takeOver(ctx context.Context) *http.Response {
 	st.mu.Lock()
 	isRelayed := st.resp != nil && !st.carriable // the owner has got the only copy
