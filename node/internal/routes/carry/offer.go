@@ -172,9 +172,9 @@ func (o *offer) WriteHeader(status int) {
 	case o.wasCancelled(st):
 	case h[cluster.OwnerHeader] == nil, // the forwarding has failed
 		status == http.StatusBadGateway && !st.hasFailed(): // the owner has given up on this node
-		if resp := st.takeOver(o.client.Context()); resp != nil {
-			replaceError(h, resp)
-			o.sendStream(st, resp.StatusCode)
+		if st.takeOver(o.client.Context()) {
+			replaceError(h, st.resp)
+			o.sendStream(st, st.resp.StatusCode)
 			return
 		}
 	}

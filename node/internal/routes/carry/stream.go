@@ -105,7 +105,7 @@ func (st *stream) send(c *dispatch.Call) error {
 		interim = httpcopy.NewInterim(interimReports{st.reporter, http.Header{}}, relay.IsNodeState)
 		defer interim.Stop()
 	}
-	resp, err := st.offer.service.cfg.Client.Do(st.ctx, egress.Request{
+	resp, err := st.offer.service.cfg.Client.Do(st.ctx, egress.Request{ //nolint:bodyclose // run closes st.events
 		Method: c.Method, URL: c.URL, Address: c.Address, Server: c.Server, Host: c.Host, Body: c.Body,
 		Once:    st.offer.Transfer.Web, // the owner counts the sends of a web request
 		Interim: interim, KeepSpelling: interim != nil,
@@ -193,21 +193,18 @@ func (st *stream) accept() {
 	st.accepted = true
 }
 
-// takeOver is accept for a stream whose owner was lost before it responded. It returns nil if there is no copy for the
+// takeOver is accept for a stream whose owner was lost before it responded. It returns false if there is no copy for the
 // client.
-func (st *stream) takeOver(ctx context.Context) *http.Response {
+func (st *stream) takeOver(ctx context.Context) bool {
 	st.mu.Lock()
 	isRelayed := st.resp != nil && !st.carriable // the owner has got the only copy
 	st.accepted = !isRelayed
 	st.mu.Unlock()
 	if isRelayed {
-		return nil
+		return false
 	}
 	st.reporter.fail()
-	if !chans.Await(ctx, st.responded) {
-		return nil
-	}
-	return st.resp
+	return chans.Await(ctx, st.responded) && st.resp != nil
 }
 
 // hasFailed reports whether the request has ended without a whole response, or with an error in it.
