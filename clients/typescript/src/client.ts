@@ -75,8 +75,9 @@ interface Page {
 export class Client {
   readonly #base: string;
   readonly #options: ClientOptions;
-  readonly #submitter = new Submitter((path, body, headers, signal) =>
-    this.#send("POST", path, { headers, signal }, body),
+  readonly #submitter = new Submitter(
+    (path, body, headers, signal) => this.#send("POST", path, { headers, signal }, body),
+    () => this.#options.fetch === undefined, // another fetch may add each caller's own credentials
   );
   readonly #short = new Semaphore(MAX_SHORT);
   readonly #waits: Waits;

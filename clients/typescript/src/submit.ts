@@ -39,17 +39,19 @@ interface Queue {
  */
 export class Submitter {
   readonly #post: Post;
+  readonly #mayShare: () => boolean;
   readonly #owners = new OwnerCache();
   readonly #queues = new Map<string, Queue>();
 
-  constructor(post: Post) {
+  constructor(post: Post, mayShare: () => boolean) {
     this.#post = post;
+    this.#mayShare = mayShare;
   }
 
   async submit(job: Submission, own: HeaderMap | undefined, signal: AbortSignal | undefined): Promise<Receipt> {
     const [user, text, headers] = [userOf(job), JSON.stringify(job), { ...own }]; // the caller may change them meanwhile
     const alone = () => this.#owners.submit(user, headers, (all) => this.#post("/jobs", text, all, signal));
-    if (text.length >= MAX_LENGTH / 2) return alone();
+    if (text.length >= MAX_LENGTH / 2 || !this.#mayShare()) return alone();
     const name = JSON.stringify(headers);
     const queue = this.#queues.get(name) ?? { name, headers, open: 0, waiting: new Set() };
     this.#queues.set(name, queue);

@@ -7,6 +7,7 @@ import { AquiferError, type CallOptions, Client, type Receipt, type Submission }
 import { start, TOKEN } from "./harness.ts";
 
 const MAX_OPEN = 8;
+const direct = fetch;
 const { node, endpoint } = await start();
 const small = await start({ AQUIFER_MAX_BODY_BYTES: "4096", AQUIFER_IDEMPOTENCY_STRICT: "true" });
 
@@ -20,19 +21,20 @@ class Burst {
   batches: { keys: unknown[]; headers: Headers }[] = [];
   onBatch: (signal: AbortSignal) => Response | undefined | Promise<undefined> = () => undefined;
 
-  constructor(url = node) {
+  constructor(url = node, ownFetch = false) {
     const gateway: typeof fetch = async (to, init) => {
       this.requests++;
       if (String(to).endsWith("/jobs/batch")) {
         const keys = JSON.parse(String(init?.body)).jobs.map((job: Submission) => job.idempotent_key);
         this.batches.push({ keys, headers: new Headers(init?.headers) });
-        return (await this.onBatch(init?.signal ?? assert.fail())) ?? fetch(to, init);
+        return (await this.onBatch(init?.signal ?? assert.fail())) ?? direct(to, init);
       }
-      const response = await fetch(to, init);
+      const response = await direct(to, init);
       const headers = [...response.headers, ["X-Aquifer-Cluster-Owner", "node-1"]] as [string, string][];
       return new Response(response.body, { status: response.status, headers });
     };
-    this.client = new Client(url, { token: TOKEN, fetch: gateway });
+    globalThis.fetch = gateway;
+    this.client = new Client(url, { token: TOKEN, fetch: ownFetch ? gateway : undefined });
   }
 
   get shared(): unknown[][] {
@@ -203,4 +205,10 @@ test("a request ends when all its calls are aborted", async () => {
   };
   assert.deepEqual(await b.run(rows(2, { options: { signal: abort.signal } })), ["left", "left"]);
   assert.ok(await Promise.race([ended, new Promise((resolve) => setImmediate(resolve))]));
+});
+
+test("a client with its own fetch shares no submissions", async () => {
+  const burst = new Burst(node, true);
+  assertNew(...(await burst.run(rows(5))));
+  assert.deepEqual(burst.shared, []);
 });
