@@ -47,7 +47,7 @@ func (s *Service) ServeOrder(w http.ResponseWriter, r *http.Request) {
 	defer s.slots.remove(st)
 	s.slots.add(st)
 	stop := context.AfterFunc(r.Context(), func() {
-		st.reporter.fail()
+		st.reporter.markLost()
 		chans.Notify(s.slots.wake)
 	})
 	defer stop()
@@ -86,7 +86,7 @@ func (o *offer) begin(st *stream, c *dispatch.Call) (status int) {
 	}
 	o.stream = st
 	q := o.Request // the client's goroutine changes it only after close
-	st.record.Request = job.Request{
+	st.standIn.Request = job.Request{
 		UserID: q.UserID, Route: q.Route, PoolID: q.PoolID, Method: q.Method, Call: &st.order.Call,
 		Headers: []job.Header{{Name: mark.Header, Value: st.order.Isolation}},
 	}

@@ -29,7 +29,7 @@ const (
 // empty one, so that the owner counts the same events, and estimates the same tokens.
 type reporter struct {
 	interval time.Duration
-	lost     atomic.Bool // the connection has failed
+	lost     atomic.Bool // the owner no longer reads the reports
 
 	lock    chan struct{}    // guards the fields below; virtual time would not pass a wait for a mutex
 	out     *httpcopy.Writer // nil after the last report
@@ -53,8 +53,8 @@ func newReporter(w http.ResponseWriter, timeout time.Duration) *reporter {
 }
 
 func (r *reporter) unlock()      { <-r.lock }
-func (r *reporter) fail()        { r.lost.Store(true) }
-func (r *reporter) failed() bool { return r.lost.Load() }
+func (r *reporter) markLost()    { r.lost.Store(true) }
+func (r *reporter) isLost() bool { return r.lost.Load() }
 
 // begin reports the headers of a response. If mayWait is set, they wait for openingDelay or an urgent part.
 func (r *reporter) begin(resp *http.Response, carriable, mayWait bool) {
@@ -91,8 +91,8 @@ func (r *reporter) add(part []byte, urgent bool) {
 	}
 }
 
-// addPlain is add for a part that has only generated output, in the given number of events.
-func (r *reporter) addPlain(part []byte, events int) {
+// addOutput is add for a part that has only generated output, in the given number of events.
+func (r *reporter) addOutput(part []byte, events int) {
 	r.lock <- struct{}{}
 	defer r.unlock()
 	r.next.Elided = r.next.Elided || len(r.latest) > 0
@@ -113,8 +113,8 @@ func (r *reporter) keepLatest() {
 // flush sends the next report, and starts the interval.
 func (r *reporter) flush() {
 	r.keepLatest()
-	if !r.failed() && r.out.Send(encode(&r.next)) != nil {
-		r.fail()
+	if !r.isLost() && r.out.Send(encode(&r.next)) != nil {
+		r.markLost()
 	}
 	r.next = report{Data: r.next.Data[:0]}
 	r.wait(r.interval)

@@ -35,7 +35,7 @@ type stream struct {
 	order    *order
 	owner    string
 	target   string
-	record   job.Job // stands for the call in the usage
+	standIn  job.Job // the part of the owner's job that usage and isolation read
 	sentAt   time.Time
 	reporter *reporter
 	ctx      context.Context
@@ -81,7 +81,7 @@ func (st *stream) run(c *dispatch.Call) (err error) {
 		if how.Stands(st.resp.StatusCode, st.resp.Header) {
 			timer.Stop()
 			st.standing.Store(true)
-			user := st.record.Request.UserID
+			user := st.standIn.Request.UserID
 			stop := st.offer.service.cfg.OnRevoked(user, st.offer.arrived, func() { st.cancel(nil) })
 			defer stop()
 		}
@@ -127,7 +127,7 @@ func (st *stream) send(c *dispatch.Call) error {
 		resp.ContentLength = 0
 	}
 	if st.order.Isolation != "" {
-		st.witness = st.offer.service.cfg.Isolation.Witness(&st.record, resp)
+		st.witness = st.offer.service.cfg.Isolation.Witness(&st.standIn, resp)
 	}
 	st.events = llm.NewReader(resp.Body, resp.Header, !st.order.Call.Plain && llm.HoldsResult(resp.StatusCode))
 	st.mu.Lock()
@@ -148,12 +148,12 @@ func (st *stream) readBody(progressed func()) error {
 			return err
 		}
 		progressed()
-		if st.reporter.failed() {
+		if st.reporter.isLost() {
 			st.witness.Record()
 		}
 		part := buf[:n]
 		accepted, held := st.hold(part)
-		events, plain := st.events.OnlyOutputSince(before)
+		events, onlyOutput := st.events.OnlyOutputSince(before)
 		switch {
 		case !accepted && st.events.Opening():
 			st.reporter.addOpening(part)
@@ -161,8 +161,8 @@ func (st *stream) readBody(progressed func()) error {
 			st.reporter.add(part, err == nil)
 		case st.order.Whole: // the owner must have an ID before the client can use it
 			st.reporter.add(part, err == nil && st.events.Whole())
-		case plain, st.order.Call.Plain:
-			st.reporter.addPlain(part, events)
+		case onlyOutput, st.order.Call.Plain:
+			st.reporter.addOutput(part, events)
 		default:
 			st.reporter.add(part, false)
 		}
@@ -203,7 +203,7 @@ func (st *stream) takeOver(ctx context.Context) bool {
 	if isRelayed {
 		return false
 	}
-	st.reporter.fail()
+	st.reporter.markLost()
 	return chans.Await(ctx, st.responded) && st.resp != nil
 }
 
@@ -212,7 +212,7 @@ func (st *stream) hasFailed() bool { return chans.Poll(st.done) && st.failed }
 
 // lacksOwner reports whether the owner has gone, or may have.
 func (st *stream) lacksOwner() bool {
-	return st.reporter.failed() || !st.offer.service.cfg.Cluster.Responds(st.owner)
+	return st.reporter.isLost() || !st.offer.service.cfg.Cluster.Responds(st.owner)
 }
 
 // count records a call whose owner cannot. err is nil after a whole response.
@@ -234,11 +234,11 @@ func (st *stream) count(err error) {
 		tokens = calls.Measure(call, st.events, st.sentAt, llm.HoldsResult(last.Status))
 		tokens.ErrorInBody = st.events.Failure() != nil
 	}
-	tokens.Backend, st.record.CreatedAt = st.order.Backend, st.offer.arrived.UnixMilli()
+	tokens.Backend, st.standIn.CreatedAt = st.order.Backend, st.offer.arrived.UnixMilli()
 	recorder := st.offer.service.cfg.Calls
-	recorder.AddBackendTime(&st.record, st.sentAt, now.Sub(st.sentAt))
-	recorder.RequestEnded(&st.record, &tokens)
-	recorder.Finished(st.ctx, &st.record, &job.End{At: now.UnixMilli(), Last: &last}, &tokens)
+	recorder.AddBackendTime(&st.standIn, st.sentAt, now.Sub(st.sentAt))
+	recorder.RequestEnded(&st.standIn, &tokens)
+	recorder.Finished(st.ctx, &st.standIn, &job.End{At: now.UnixMilli(), Last: &last}, &tokens)
 }
 
 // Next implements httpcopy.Body.
