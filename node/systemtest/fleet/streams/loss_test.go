@@ -117,8 +117,9 @@ func TestLostCarrierFreesItsSlots(t *testing.T) {
 				if c := s.ask(s.Node, "bob", 10).Want(t, http.StatusOK, lastEvent); c.Took > 10*time.Second {
 					t.Errorf("the next call took %v", c.Took)
 				}
-				// The latest report was that of the eighth second.
-				if got := s.usageOf("ada"); name == "killed" && got != usage(1, 1, 5, 82) {
+				// The latest report was that of the eighth second. A token is due at the same instant, and may be in it.
+				got := s.usageOf("ada")
+				if name == "killed" && got != usage(1, 1, 5, 81) && got != usage(1, 1, 5, 82) {
 					t.Errorf("the owner has estimated %s", got)
 				}
 				broken.HangUp()
