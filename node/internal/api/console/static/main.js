@@ -5,11 +5,13 @@
 //   load(route, last)   fetches the page's data; last is the data on the screen, unless the operator has acted
 //   view(data, route)   returns the page's elements; route.stats is the latest response of GET /stats
 //   isLive(data)        optional; false stops the polling of load until the operator acts
+//   fixedScope          optional; a sentence that says what the page covers and why. Any other page follows scope().
 
 import { get, token } from "./api.js";
 import { badge, empty, link, notice } from "./components.js";
 import { render } from "./dom.js";
 import { currentRoute, href } from "./router.js";
+import { loadRegions, scopeControl } from "./scope.js";
 import * as batches from "./views/batches.js";
 import * as cluster from "./views/cluster.js";
 import * as job from "./views/job.js";
@@ -52,7 +54,7 @@ async function refresh({ force = false } = {}) {
   const polled = !force && shown?.hash === hash ? shown.data : undefined;
   const reuse = polled && (document.hidden || page.isLive?.(shown.data) === false);
   try {
-    const [stats, data] = await Promise.all([loadStats(), reuse ? shown.data : page.load(route, polled)]);
+    const [stats, data] = await Promise.all([loadStats(), reuse ? shown.data : page.load(route, polled), loadRegions()]);
     if (thisRefresh !== latestRefresh) return;
     showPage({ hash, page, data }, { ...route, stats });
   } catch (error) {
@@ -84,6 +86,7 @@ function showPage(next, route) {
   if (previous?.page !== next.page) view.replaceChildren();
   render(view, next.page.view(next.data, route));
   showStatus(route.stats.draining ? badge("draining") : badge("connected", "good"));
+  render(element("scope"), scopeControl(next.page.fixedScope, next.data));
   document.title = `${next.page.title} · Aquifer`;
   if (previous && previous.hash !== next.hash) {
     view.querySelector("form")?.reset(); // shows the filters of the new URL
@@ -121,6 +124,7 @@ function showError(error, hash) {
 
 function showStatus(state, problem) {
   render(element("connection"), state);
+  if (!shown) render(element("scope"));
   render(element("banner"), problem);
   element("view").classList.toggle("stale", Boolean(problem));
   element("sign-out").hidden = token.get() === null;

@@ -1,5 +1,7 @@
-// The nodes that the overview, the targets and the jobs cover: this node's region, or with one switch the whole fleet.
+// The nodes that the pages cover: this node's region, or with one switch the whole fleet.
 
+import { get, token } from "./api.js";
+import { muted } from "./components.js";
 import { h } from "./dom.js";
 import { plural } from "./format.js";
 import { reload } from "./router.js";
@@ -9,14 +11,24 @@ const scopeKey = "aquifer.scope";
 export const scope = (unchosen = "region") => sessionStorage.getItem(scopeKey) ?? unchosen;
 export const setScope = (value) => sessionStorage.setItem(scopeKey, value);
 
-/** Returns the switch, if the response of a request with the scope shows that there are other regions. */
-export function fleetSwitch({ left_out: leftOut, scope: shown = scope() }) {
+const hasRegions = new Map(); // by token, because the node hides its regions from a user token
+
+/** Finds out whether the node is part of a fleet. */
+export async function loadRegions() {
+  const asked = token.get();
+  if (!hasRegions.has(asked)) hasRegions.set(asked, Boolean((await get("health")).regions));
+}
+
+/** Returns the switch, or a page's reason for having none. The switch shows the scope of the data on the screen. */
+export function scopeControl(fixedScope, { scope: shown = scope(), left_out: leftOut }) {
+  if (!hasRegions.get(token.get()) && !leftOut && shown !== "fleet") return null;
+  if (fixedScope) return muted(fixedScope);
   const on = shown === "fleet";
   const onclick = () => {
     setScope(on ? "region" : "fleet");
     reload();
   };
-  return (on || Boolean(leftOut)) && h("button", { class: "switch", role: "switch", "aria-checked": String(on), onclick }, "All regions");
+  return h("button", { class: "switch", role: "switch", "aria-checked": String(on), onclick }, "All regions");
 }
 
 /** Names the nodes that a report covers. */

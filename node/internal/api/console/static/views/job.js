@@ -15,6 +15,7 @@ const maxPosition = 1000; // stands for every later position too
 const restMS = 3000; // for a finished job, which another operator may redrive
 
 export const title = "Job";
+export const fixedScope = "A job is found by its ID in all regions.";
 
 export async function load({ id }) {
   try {

@@ -6,7 +6,7 @@ import { actions, badge, card, choice, code, empty, field, filters, heading, lin
 import { h } from "../dom.js";
 import { ago, count, elapsed, plural, time } from "../format.js";
 import { href, navigate } from "../router.js";
-import { fleetSwitch, inScope, scope } from "../scope.js";
+import { inScope, scope } from "../scope.js";
 import { maskURLs } from "../secrets.js";
 import { filterOf } from "./bulk-dialog.js";
 import { cancelGroupButton, groupCounts, loadGroup } from "./group.js";
@@ -73,7 +73,6 @@ export function view(data, { parameters, stats }) {
   const where = whose + (data.left_out || data.scope === "fleet" ? inScope(data.scope) : local);
   return [
     heading(title, `The jobs and calls ${where}, newest first. ${isBeingRead() ? "Updates are paused." : "The list updates itself."}`,
-      fleetSwitch(data),
       data.group && cancelGroupButton(parameters),
       bulkButtons(data, parameters, where),
       h("button", { onclick: openByID }, "Open by ID")),

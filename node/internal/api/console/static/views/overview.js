@@ -7,7 +7,7 @@ import { h } from "../dom.js";
 import { bytes, count, duration, plural, rate } from "../format.js";
 import { href } from "../router.js";
 import { addReport, samplesOf } from "../samples.js";
-import { covered, fleetSwitch, scope } from "../scope.js";
+import { covered, scope } from "../scope.js";
 import { faultNotices, healthOf, refreshFaults } from "./faults.js";
 import { noTargets, targetColumns, targetKey } from "./target-columns.js";
 import { load as loadTraffic, overloadNotices } from "./traffic.js";
@@ -53,7 +53,6 @@ export function view({ targets, total, report, health, samples, withoutHistory }
   const alone = covered(report) === "this node";
   return [
     heading(alone ? title : `${title} of ${covered(report)}`, alone ? thisNode : `This node: ${thisNode}`,
-      fleetSwitch(report),
       ranges.map((r) => h("a", { class: "button", href: href("", { minutes: r.minutes }), "aria-current": r === range && "true" }, r.label))),
     stats.draining && notice("warn", "The node is shutting down.", "The node rejects new jobs."),
     faultNotices(report.scope, true),

@@ -4,7 +4,7 @@ import { apiURL, get } from "../api.js";
 import { badge, card, empty, heading, link, meter, missingNodes, muted, note, table } from "../components.js";
 import { ago, count, plural, rate, shellWord } from "../format.js";
 import { href } from "../router.js";
-import { covered, fleetSwitch, scope } from "../scope.js";
+import { covered, scope } from "../scope.js";
 import { maskURLs } from "../secrets.js";
 import { stateBadge } from "./target-columns.js";
 
@@ -23,7 +23,7 @@ export async function load() {
 export function view({ pools, report }) {
   const listed = pools.length > maxPools ? pools.toSorted((a, b) => b.backlog - a.backlog).slice(0, maxPools) : pools;
   return [
-    heading(title, `Groups of backends, with the jobs of ${covered(report)}. The rows are this node's view.`, fleetSwitch(report)),
+    heading(title, `Groups of backends, with the jobs of ${covered(report)}. The rows are this node's view.`),
     missingNodes(report.missing_nodes),
     pools.length > 0 ? listed.map(pool) : empty("No pools", "A pool appears when a route has urls, or when a backend registers as its member:",
       `curl ${shellWord(apiURL("pools/gpu/members"))} -d '{\n  "member_id": "a", "capacity_rps": 10,\n  "address": "http://10.0.0.5:8000/generate"\n}'`),

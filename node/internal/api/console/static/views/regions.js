@@ -10,6 +10,7 @@ import { fleetMap } from "./fleet-map.js";
 import { condition, failedRoutes, milliseconds, perSecond, regionsOf } from "./fleet-model.js";
 
 export const title = "Regions";
+export const fixedScope = "This page always shows all regions.";
 
 const statesOf = (status) => `${status?.regions?.map(({ state }) => state)}`;
 

@@ -5,7 +5,7 @@ import { get, nodeTime, post, put, query } from "../api.js";
 import { actions, card, empty, field, filters, heading, missingNodes, table } from "../components.js";
 import { h } from "../dom.js";
 import { count, plural, rate, time } from "../format.js";
-import { covered, fleetSwitch, inScope, scope } from "../scope.js";
+import { covered, inScope, scope } from "../scope.js";
 import { noTargets, targetColumns, targetKey } from "./target-columns.js";
 
 const maxRows = 50;
@@ -17,7 +17,7 @@ export const load = ({ parameters }) => get("targets", { scope: scope(), top: ma
 export function view(report, { parameters }) {
   const { targets } = report;
   return [
-    heading(title, `The servers that get jobs from ${covered(report)}.`, fleetSwitch(report)),
+    heading(title, `The servers that get jobs from ${covered(report)}.`),
     missingNodes(report.missing_nodes),
     filters("targets", field("Name contains", { name: "contains", type: "search", value: parameters.contains ?? "" })),
     targets.length > 0 ? list(report)

@@ -14,6 +14,7 @@ import { reasonName } from "./wait-reasons.js";
 const minuteMS = 60_000;
 
 export const title = "User";
+export const fixedScope = "A user's work is always shown for all regions.";
 
 export async function load({ parameters: { user_id, at, cursor } }) {
   try {

@@ -16,6 +16,7 @@ const units = { total_tokens: "tokens", backend_seconds: "backend time", calls: 
 const ranges = [{ label: "Today" }, { label: "7 days", days: 7 }, { label: "31 days", days: 31 }];
 
 export const title = "Users";
+export const fixedScope = "Usage always covers all regions, as budgets do.";
 
 export async function load({ parameters: { user_id, days } }) {
   const range = ranges.find((r) => r.days === Number(days)) ?? ranges[0];
