@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/version"
+	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
 	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
@@ -20,6 +21,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/api/users"
 	"github.com/aquifer-fleet/aquifer/node/internal/limits/admit"
 	"github.com/aquifer-fleet/aquifer/node/internal/telemetry/load"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/exchange"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/mux"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/outbound"
 	"github.com/aquifer-fleet/aquifer/node/internal/web/traffic"
@@ -99,12 +101,29 @@ func (w *reportWiring) addUserReport() {
 
 // addTrafficReport registers GET /traffic, which asks the other members for their part.
 func (w *reportWiring) addTrafficReport() {
-	reporter := &traffic.Reporter{Local: func() []trafficwire.Route { return w.via.Load().Traffic() }, Peers: &w.peers.fanout}
+	reporter := &traffic.Reporter{
+		Local: w.traffic, Peers: &w.peers.fanout, Region: w.peers.census.Region, Regions: exchange.Regions{Router: w.peers.regions},
+	}
 	routes := []mux.Route{{Pattern: "GET /traffic", Access: mux.Admin, Handler: reporter}}
 	if w.peers.cluster != nil {
 		routes = append(routes, peerRoute(traffic.PeerPath, http.HandlerFunc(reporter.ServePeer))...)
 	}
 	w.register(feature{Name: "traffic report", Routes: routes})
+}
+
+// traffic returns the reports of this node's busy routes, with the totals of their limits in place of its shares.
+func (w *reportWiring) traffic() []trafficwire.Route {
+	reports := w.via.Load().Traffic()
+	for i := range reports {
+		route, limit := w.currentRoutes()[reports[i].Name], &reports[i].Limit
+		if route == nil || limit.Reason != "" { // a reload has removed it, or the limit is automatic
+			continue
+		}
+		if total, divided := w.limits.policy.TotalConcurrent(route.Host()); divided {
+			limit.MaxConcurrent = total
+		}
+	}
+	return reports
 }
 
 // addConsole registers the web console, and GET /stats and its history, which feed the console's charts.
@@ -158,8 +177,9 @@ func (w *reportWiring) addFleet() error {
 	if w.storage.holders != nil {
 		service.TakeOverBeforeForget = w.storage.holders.TakeOverBeforeForget
 	}
-	w.register(feature{Name: "fleet", Routes: service.Routes(), Close: peers.Close})
-	return nil
+	metrics := fleet.NewMetrics(service)
+	w.register(feature{Name: "fleet", Routes: service.Routes(), Run: metrics.Run, Close: peers.Close})
+	return w.deps.Registry.Register(metrics)
 }
 
 // checks returns this node's part of GET /fleet/health.
@@ -196,6 +216,11 @@ func (w *reportWiring) checks(ctx context.Context) diagnosis.Checks {
 			c.DownRoutes = append(c.DownRoutes, route.Name)
 		}
 	}
+	c.Routes = traffic.Brief(w.traffic())
+	if r := w.features.Health().Replication; r != nil {
+		c.Copies = &fleetwire.Copies{State: r.State, Holder: r.Holder, JobsWithoutCopy: r.JobsWithoutCopy}
+	}
+	c.HeldJobs = w.peers.heldJobs()
 	c.Conditions = w.conditions(ctx)
 	c.FleetName = w.cfg.Valkey.FleetName
 	c.Tokens = new(w.cfg.Auth.enabled())

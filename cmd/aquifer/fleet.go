@@ -42,9 +42,14 @@ func formatFleet(health client.FleetHealth) string {
 	if len(health.DownHosts) > 0 {
 		headline += " and " + plural(len(health.DownHosts), "host") + " down"
 	}
+	overloads := health.Overloads()
+	if len(overloads) > 0 {
+		headline += " and " + plural(len(overloads), "overload")
+	}
 	fmt.Fprintf(&b, "%s, as seen from %s\n\n", headline, printable(health.SeenFrom))
 	printFindings(&b, "FAULT", health.Faults)
 	printFindings(&b, "DOWN", health.Outages)
+	printFindings(&b, "OVERLOAD", overloads)
 	printFindings(&b, "notice", health.Notices)
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "REGION\tNODE\tSTATE\tJOBS\tVERSION")
@@ -91,6 +96,7 @@ func (*fleetCommand) examples() string {
 
 The node asks all others, in every region, and responds within four seconds. A fault needs your
 attention, and makes the exit code 1. A notice describes a state that may be intended.
+OVERLOAD names a route whose requests wait long, give up or are rejected. It is no fault.
 DOWN names a target or a webhook receiver whose work waits for it, with the sum over all nodes.
 JOBS counts unfinished jobs and pending webhooks. For a node that is down, it is the last known number.
 

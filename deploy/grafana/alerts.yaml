@@ -18,6 +18,14 @@ groups:
         annotations:
           summary: A region is lost or cut off.
           description: Its queued jobs may be waiting. Run aquifer fleet, which names the region, its jobs and the remedy.
+      - alert: AquiferFleetFault
+        # A rolling upgrade is a fault while it lasts.
+        expr: max by (job) (aquifer_fleet_problems{kind="fault"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The fleet has {{ $value }} faults."
+          description: Run aquifer fleet, which gives the cause, the place and the remedy of each.
       - alert: AquiferValkeyFailing
         expr: >-
           sum by (job, instance) (rate(aquifer_cluster_valkey_failures_total[1m])) > 0
@@ -115,6 +123,20 @@ groups:
           description: These jobs wait until a node has their key in AQUIFER_REPLICATION_KEYS.
   - name: aquifer-jobs
     rules:
+      - alert: AquiferRouteFailing
+        expr: max by (job, route, region) (aquifer_fleet_problems{kind=~"down|failing"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The calls of the route {{ $labels.route }} fail{{ with $labels.region }} in {{ . }}{{ end }}."
+          description: Run aquifer fleet, which gives the status that they get, the nodes and the remedy.
+      - alert: AquiferRouteOverloaded
+        expr: max by (job, route, region) (aquifer_fleet_problems{kind="overloaded"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The route {{ $labels.route }} is overloaded{{ with $labels.region }} in {{ . }}{{ end }}."
+          description: Run aquifer fleet, which names the limit and the top client.
       - alert: AquiferTargetDown
         expr: min by (job, line, target) (aquifer_target_held_until_timestamp_seconds > 0)
         for: 2m

@@ -11,10 +11,40 @@ type Health struct {
 	SeenFrom string `json:"seen_from"` // the ID of the node that responds
 	Findings
 	Regions []Region `json:"regions"` // by name
+	// RouteProblems lists the routes that are down, failing or overloaded. The first two kinds are also in Faults.
+	RouteProblems []RouteProblem `json:"route_problems,omitempty"`
+	// DownElsewhere names the hosts that are down only for nodes outside the scope.
+	DownElsewhere []string `json:"down_elsewhere,omitempty"`
 	// DownHosts lists each host of Outages once, the one with the most waiting work first.
 	DownHosts []DownHost `json:"down_hosts,omitempty"`
 	// NoticeDetails has an element for each of Notices.
 	NoticeDetails []Notice `json:"notice_details,omitempty"`
+}
+
+// The kinds of RouteProblem.
+const (
+	RouteDown       = "down"
+	RouteFailing    = "failing"
+	RouteOverloaded = "overloaded"
+)
+
+// RouteProblem is the state of a route at some nodes of one region.
+type RouteProblem struct {
+	Kind   string   `json:"kind"`
+	Route  string   `json:"route"`
+	Region string   `json:"region,omitempty"`
+	Nodes  []string `json:"nodes"`
+	Text   string   `json:"text"` // the place, the cause and the remedy
+}
+
+// Overloads returns the texts of the overloaded routes. An overload is no fault, because the queue is there for it.
+func (h *Health) Overloads() (texts []string) {
+	for _, p := range h.RouteProblems {
+		if p.Kind == RouteOverloaded {
+			texts = append(texts, p.Text)
+		}
+	}
+	return texts
 }
 
 // DownHost is a target or a webhook receiver for which work waits. Times are Unix ms.
@@ -86,4 +116,17 @@ type Node struct {
 	Version string `json:"version,omitempty"`
 	// Jobs is the last known number of unfinished jobs and pending webhooks, or nil.
 	Jobs *int `json:"jobs,omitzero"`
+	// Copies is nil if the node does not respond, or keeps no copies of its jobs.
+	Copies *Copies `json:"copies,omitzero"`
+	// HeldJobs counts the jobs of its store's former node, which wait to be adopted or dropped.
+	HeldJobs int `json:"held_jobs,omitzero"`
+	// HasLostDisk is set if it has returned with another disk, and an operator has yet to accept the loss.
+	HasLostDisk bool `json:"has_lost_disk,omitzero"`
+}
+
+// Copies is the state of the second copies of a node's jobs, as in GET /health.
+type Copies struct {
+	State           string `json:"state"`
+	Holder          string `json:"holder,omitempty"` // empty with Valkey
+	JobsWithoutCopy int    `json:"jobs_without_copy"`
 }

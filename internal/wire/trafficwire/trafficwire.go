@@ -1,21 +1,25 @@
 // Package trafficwire defines the body of GET /traffic, for the node and its clients.
 package trafficwire
 
-// Report describes the routes that have had requests in the last five minutes or have resumed or lost an answer, at all nodes of a cluster.
+// Report describes the routes that have had requests in the last five minutes or have resumed or lost an answer, at
+// all nodes of a scope. A route has an element for each region.
 type Report struct {
-	Routes       []Route  `json:"routes"`        // sorted by name
-	MissingNodes []string `json:"missing_nodes"` // the members that have not responded
+	Routes       []Route  `json:"routes"`        // sorted by name and region
+	MissingNodes []string `json:"missing_nodes"` // the members and regions that have not responded
 }
 
 // Route is the state of a route, and what has taken its backends' time.
 type Route struct {
-	Name string `json:"name"`
+	Name   string `json:"name"`
+	Region string `json:"region,omitzero"`
 	// Summary describes the last minute to a person. It may contain a client's text.
 	Summary string `json:"summary"`
 	// Down is set if no backend works for some node.
 	Down bool `json:"down,omitzero"`
-	// Failing is set if most recent requests have failed.
+	// Failing is set if most of Recent have failed, or nearly all have failed or were refused.
 	Failing bool `json:"failing,omitzero"`
+	// FailureStatus is that of the latest such request, or 0 if it got no response.
+	FailureStatus int `json:"failure_status,omitzero"`
 	// OverloadedSince is in Unix ms, or 0 while the route keeps up.
 	OverloadedSince int64 `json:"overloaded_since,omitzero"`
 	Waiting         int   `json:"waiting"`
@@ -25,6 +29,8 @@ type Route struct {
 	ResumedAnswers int64 `json:"resumed_answers,omitzero"`
 	LostAnswers    int64 `json:"lost_answers,omitzero"`
 
+	// Recent counts the latest requests, over 10 to 20 seconds or more if there are few.
+	Recent     Counts `json:"recent"`
 	LastMinute Counts `json:"last_minute"`
 	// Visits is the part of LastMinute that is pages in browsers, without the bots that name themselves.
 	Visits Counts `json:"visits"`
@@ -43,7 +49,9 @@ type Route struct {
 type Limit struct {
 	// Name is max_concurrent, or the limit for which requests wait instead.
 	Name          string `json:"name"`
-	MaxConcurrent int    `json:"max_concurrent,omitzero"` // 0 means none
+	MaxConcurrent int    `json:"max_concurrent,omitzero"` // 0 means none; a configured one is the total of all nodes
+	// Throttled is set if the backend rejects requests, so that the node sends fewer than its limits allow.
+	Throttled bool `json:"throttled,omitzero"`
 	// RPS is the rate that the other limit allows, or 0 if that is not known.
 	RPS float64 `json:"rps,omitzero"`
 	// Reason explains MaxConcurrent if the node has found it itself.
@@ -73,6 +81,8 @@ type Counts struct {
 	Rejected int64 `json:"rejected"` // by the node, at one of its limits
 	// Failed counts those that have got a status of 5xx from a backend, or an error in place of its response.
 	Failed int64 `json:"failed,omitzero"`
+	// Refused counts those that have got a 4xx, unless that is an ordinary answer or a visitor of a site has got it.
+	Refused int64 `json:"refused,omitzero"`
 	// Delayed and WaitSeconds cover the other requests: those that have waited at least a second, and the sum of all waits.
 	Delayed     int64   `json:"delayed"`
 	WaitSeconds float64 `json:"wait_seconds"`
@@ -91,6 +101,7 @@ func (c *Counts) Add(other *Counts) {
 	c.GaveUp += other.GaveUp
 	c.Rejected += other.Rejected
 	c.Failed += other.Failed
+	c.Refused += other.Refused
 	c.Delayed += other.Delayed
 	c.WaitSeconds += other.WaitSeconds
 	c.BackendSeconds += other.BackendSeconds

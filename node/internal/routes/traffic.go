@@ -42,7 +42,12 @@ func (w *waiter) noteOutcome(ctx context.Context, res Result, err error) {
 	w.traffic.Responded = res.Response != nil
 	w.traffic.Unreached = err != nil && couldNotConnect(err)
 	_, noResponse := errors.AsType[*TargetError](err)
-	w.traffic.Failed = noResponse || res.Response != nil && res.Response.Status >= http.StatusInternalServerError
+	if res.Response != nil {
+		w.traffic.Status = res.Response.Status
+	}
+	w.traffic.Failed = noResponse || w.traffic.Status >= http.StatusInternalServerError
+	visitor := w.call.UserQuota && w.call.Plain // scanners get a site's 4xx all night
+	w.traffic.Refused = !visitor && traffic.Refuses(w.traffic.Status, w.traffic.Method, !w.call.Plain)
 }
 
 // recordTraffic counts a request that has ended. guest is nil unless it is a web request that was queued.
@@ -118,6 +123,7 @@ func (s *Service) Traffic() (reports []trafficwire.Route) {
 		busy := report.Total.Requests+report.ResumedAnswers+report.LostAnswers > 0 || report.Waiting+report.InFlight > 0
 		if busy || report.Down {
 			report.Limit = s.limitOf(route, report.Waiting > 0)
+			report.Limit.Throttled = s.throttledWithin(route, time.Minute) && !isBinding(report.Limit, report.InFlight)
 			reports = append(reports, report)
 		}
 	}
@@ -147,6 +153,17 @@ func (s *Service) limitOf(route *routing.Route, waiting bool) trafficwire.Limit 
 		}
 	}
 	return limit
+}
+
+// isBinding reports whether a limit of the node delays the requests, and not the backend's rejections.
+func isBinding(limit trafficwire.Limit, inFlight int) bool {
+	switch limit.Name {
+	case waitreason.LimitConcurrency:
+		return limit.MaxConcurrent > 0 && inFlight >= limit.MaxConcurrent
+	case waitreason.Slowdown.String(), waitreason.RetryAfter.String(), waitreason.Backoff.String():
+		return false
+	}
+	return true
 }
 
 // addPoolLimit adds the reason for the automatic limit of a pool's busiest backend, unless the pool's own limit is lower.

@@ -36,10 +36,14 @@ type waitlist struct {
 
 // IsThrottled reports whether a route's target has lately rejected one of this node's calls for overload.
 func (s *Service) IsThrottled(route *routing.Route) bool {
+	return s.throttledWithin(route, throttledMemory)
+}
+
+func (s *Service) throttledWithin(route *routing.Route, d time.Duration) bool {
 	l := s.waitlists.of(cmp.Or(route.URL, route.Pool))
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return !l.throttledUntil.IsZero() && time.Since(l.throttledUntil) < throttledMemory
+	return !l.throttledUntil.IsZero() && time.Since(l.throttledUntil) < d
 }
 
 // history holds the waiting calls with one API key and model, and how long the recent ones took.

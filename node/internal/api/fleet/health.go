@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/cluster"
+	"github.com/aquifer-fleet/aquifer/internal/caller"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
+	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/fleet/diagnosis"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
@@ -52,9 +54,15 @@ func (s *Service) serveHealth(w http.ResponseWriter, r *http.Request) {
 		httpjson.Error(w, http.StatusBadRequest, invalid.Detail)
 		return
 	}
-	survey := merge(s.NodeID, s.askAll(r.Context()))
+	httpjson.Write(w, http.StatusOK, s.health(r.Context(), scope))
+}
+
+// health asks all nodes, and judges their reports.
+func (s *Service) health(ctx context.Context, scope fanout.Scope) fleetwire.Health {
+	survey := merge(s.NodeID, s.askAll(ctx))
 	survey.Scope = scope
-	ctx, cancel := context.WithTimeout(r.Context(), copiesTimeout)
+	survey.NamesClients = caller.IsAdmin(ctx) || !*survey.Self.Tokens
+	ctx, cancel := context.WithTimeout(ctx, copiesTimeout)
 	defer cancel()
 	survey.Absent = inParallel(survey.Absent, func(a diagnosis.Absent) diagnosis.Absent {
 		if s.Copies != nil && (!a.Leaving || a.Jobs > 0) {
@@ -63,7 +71,7 @@ func (s *Service) serveHealth(w http.ResponseWriter, r *http.Request) {
 		a.TakenOver = a.TakenOver || a.Has(census.TakenOver) && a.Jobs > 0
 		return a
 	})
-	httpjson.Write(w, http.StatusOK, diagnosis.Diagnose(survey))
+	return diagnosis.Diagnose(survey)
 }
 
 // askAll asks every listed address for itself, because it may be unready or outside its cluster. It also asks one node of each

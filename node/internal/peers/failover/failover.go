@@ -10,6 +10,7 @@ package failover
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/netip"
 	"sync"
@@ -22,8 +23,10 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/ratelog"
 	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
 	"github.com/aquifer-fleet/aquifer/internal/wire/protocol"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/handoff"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/ordering"
+	"github.com/aquifer-fleet/aquifer/node/internal/limits/admit"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/keylookup"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/membership"
@@ -229,7 +232,9 @@ func (s *Service) Diagnose(f *fleetwire.Findings) {
 			"If Valkey is gone for good, point AQUIFER_VALKEY_URL at a new one.", s.Region)
 	}
 	if s.hasValkey() && s.Copies.Status().JobsToAdopt > 0 {
-		if err := s.Taker.Room(0); err != nil {
+		// A node also refuses jobs while it joins or stops, or while its disk is busy.
+		err, _ := errors.AsType[*fault.Error](s.Taker.Room(0))
+		if err != nil && err.Limit != nil && err.Limit.Reason != admit.SyncLag {
 			f.Faultf("Jobs wait in Valkey for node %s, which cannot take them (%v). Give it more disk space or memory.", s.NodeID, err)
 		}
 	}

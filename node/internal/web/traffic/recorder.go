@@ -46,6 +46,8 @@ type Request struct {
 	Responded  bool // a backend has
 	Unreached  bool // no backend has accepted a connection
 	Failed     bool // with a status of 5xx, or without a response
+	Refused    bool // see Refuses
+	Status     int
 }
 
 // interval counts the requests that have ended in one intervalTime.
@@ -67,6 +69,8 @@ type Recorder struct {
 	unreached   int // the requests that were Unreached since the latest response
 	unreachedAt time.Time
 	failedAt    time.Time // zero if a later request has succeeded
+
+	failureStatus int // of the latest request that has failed or was refused
 }
 
 // Record counts a request, and returns the label of its kind. If watch is set, the caller must call Check after CheckInterval.
@@ -84,6 +88,9 @@ func (r *Recorder) Record(q *Request, now time.Time) (kind string, watch bool) {
 		r.failedAt = now
 	} else if q.Responded {
 		r.failedAt = time.Time{}
+	}
+	if q.Failed || q.Refused {
+		r.failureStatus = q.Status
 	}
 	label := r.labels.of(q)
 	switch {
@@ -126,6 +133,9 @@ func (q *Request) counts() trafficwire.Counts {
 	}
 	if q.Failed {
 		c.Failed = 1
+	}
+	if q.Refused {
+		c.Refused = 1
 	}
 	if q.Kind != nil { // a model call is slow by nature
 		c.SlowestSeconds = min(q.Response, q.Work).Seconds()

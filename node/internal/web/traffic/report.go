@@ -29,6 +29,7 @@ func (r *Recorder) Report(now time.Time) (report trafficwire.Route) {
 	if since := r.overload.since; !since.IsZero() {
 		report.OverloadedSince = since.UnixMilli()
 	}
+	failureStatus := r.failureStatus
 	r.mu.Unlock()
 
 	rows := rowsOf(&report)
@@ -43,11 +44,25 @@ func (r *Recorder) Report(now time.Time) (report trafficwire.Route) {
 		}
 		report.History = append(report.History, in.wire())
 	}
+	if unsuccessful(&report.Total) > 0 {
+		report.FailureStatus = failureStatus
+	}
 	trim(&report, keptRows, 2*chartedKinds)
 	for i := range report.Networks {
 		report.Networks[i].Name = networkName(report.Networks[i].Name)
 	}
 	return report
+}
+
+// Brief shortens a node's reports to what the fleet's health needs.
+func Brief(reports []trafficwire.Route) []trafficwire.Route {
+	const briefRows = 3
+	for i := range reports {
+		r := &reports[i]
+		r.Recent, r.History = recentCounts(r), nil
+		trim(r, briefRows, 0)
+	}
+	return reports
 }
 
 func (in *interval) wire() trafficwire.Interval {
@@ -86,8 +101,7 @@ func Merge(reports []trafficwire.Route) []trafficwire.Route {
 	for i := range merged {
 		r := &merged[i]
 		trim(r, shownRows, chartedKinds)
-		latest := latestInterval(r, time.Now())
-		r.Failing = mostFail(&r.LastMinute) && latest.Requests == 0 || mostFail(&latest.Counts)
+		r.Failing = fail(&r.Recent)
 		r.Summary = summary(r)
 		isMinor := func(row trafficwire.Row) bool { return row.Demand() < minorShare*r.Total.Demand() }
 		r.Users, r.Networks = slices.DeleteFunc(r.Users, isMinor), slices.DeleteFunc(r.Networks, isMinor)
@@ -98,6 +112,14 @@ func Merge(reports []trafficwire.Route) []trafficwire.Route {
 func add(sum, r *trafficwire.Route) {
 	sum.OverloadedSince = cmp.Or(min(sum.OverloadedSince, r.OverloadedSince), sum.OverloadedSince, r.OverloadedSince)
 	sum.Down = sum.Down || r.Down
+	recent := r.Recent
+	if len(r.History) > 0 {
+		recent = recentCounts(r)
+	}
+	if unsuccessful(&recent) > unsuccessful(&sum.Recent) {
+		sum.FailureStatus = r.FailureStatus
+	}
+	sum.Recent.Add(&recent)
 	sum.Waiting += r.Waiting
 	sum.InFlight += r.InFlight
 	sum.ResumedAnswers += r.ResumedAnswers

@@ -7,6 +7,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/network/useragent"
 	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 )
 
 // summary describes the state of a route in a few sentences.
@@ -15,6 +16,9 @@ func summary(r *trafficwire.Route) string {
 	if r.Down {
 		return fmt.Sprintf("%s is down: no backend works. The last minute had %s.", r.Name, plural(minute.Requests, "request"))
 	}
+	if r.Failing {
+		return fmt.Sprintf("%s is failing: %s %s", r.Name, DescribeFailure(r), describeRequests(minute))
+	}
 	if r.OverloadedSince == 0 {
 		text := fmt.Sprintf("%s %s. %s", r.Name, describeState(r, time.Now()), describeRequests(minute))
 		if isSlow(minute) {
@@ -22,32 +26,56 @@ func summary(r *trafficwire.Route) string {
 		}
 		return text
 	}
-	load := fmt.Sprintf("%d requests wait", r.Waiting)
-	if r.Waiting+r.InFlight == 0 {
-		load = "no request waits at this moment"
-	} else if r.Waiting == 0 {
-		load = fmt.Sprintf("%d requests are at the backend, and none waits at the node", r.InFlight)
-	}
-	if factor := minute.Demand() / minute.BackendSeconds; minute.BackendSeconds > 0 && factor >= 1.1 {
-		load = fmt.Sprintf("the demand is %.1f times what the backend serves", factor)
-	}
-	sentences := []string{fmt.Sprintf("%s is overloaded: %s.", r.Name, load), describeLimit(r.Limit), describeRequests(minute)}
+	sentences := []string{r.Name + " is overloaded:", describeLoad(r), describeLimit(r.Limit), describeRequests(minute)}
 	if v := &r.Visits; v.Requests > 0 {
 		sentences = append(sentences, fmt.Sprintf("Browsers asked for %s: %s.", plural(v.Requests, "page"), describeOutcomes(v)))
 		if cost := v.MeanCost(); cost >= longWait.Seconds() { // a short wait alone would suggest that visitors fare well
 			sentences = append(sentences, fmt.Sprintf("The backend took another %.1f s for such a page.", cost))
 		}
 	}
-	if kind, client := Causes(r); kind != "" {
-		sentences = append(sentences, fmt.Sprintf("The top kind of request is %s, and the top client %s.", kind, client))
+	return strings.Join(sentences, " ") + describeCauses(r)
+}
+
+// DescribeOverload returns the cause and the remedy of a route's overload. With clients, it names the top one.
+func DescribeOverload(r *trafficwire.Route, clients bool) string {
+	text := describeLoad(r) + " " + describeLimit(r.Limit)
+	if clients {
+		text += describeCauses(r)
 	}
-	return strings.Join(sentences, " ")
+	switch l := r.Limit; {
+	case l.Throttled || l.Name == waitreason.LimitQuota:
+		return text + " Ask the backend's operator for a higher rate limit, or add a backend."
+	case l.Name == waitreason.LimitConcurrency && (l.Reason != "" || l.MaxConcurrent == 0):
+		return text + " Add capacity to the backend, or limit the top client."
+	}
+	return text + " Raise the limit if the backend can take more, or limit the top client."
+}
+
+func describeLoad(r *trafficwire.Route) string {
+	minute := &r.LastMinute
+	factor := minute.Demand() / minute.BackendSeconds
+	switch {
+	case minute.BackendSeconds > 0 && factor >= 1.1:
+		return fmt.Sprintf("the demand is %.1f times what the backend serves.", factor)
+	case r.Waiting > 0:
+		return fmt.Sprintf("%d requests wait.", r.Waiting)
+	case r.InFlight > 0:
+		return fmt.Sprintf("%d requests are at the backend, and none waits at the node.", r.InFlight)
+	}
+	return "no request waits at this moment."
+}
+
+// describeCauses names nobody if the backend rejects requests, because those take none of its time.
+func describeCauses(r *trafficwire.Route) string {
+	kind, client := Causes(r)
+	if kind == "" || r.Limit.Throttled {
+		return ""
+	}
+	return fmt.Sprintf(" The top kind of request is %s, and the top client %s.", kind, client)
 }
 
 // isSlow reports whether a backend has responded so late that it may have a queue. The node cannot tell that from slow work or a long poll.
 func isSlow(c *trafficwire.Counts) bool { return c.SlowestSeconds >= 3*longWait.Seconds() }
-
-func mostFail(c *trafficwire.Counts) bool { return 2*c.Failed > c.Requests }
 
 // latestInterval returns a route's latest interval, or zero if that is not recent.
 func latestInterval(r *trafficwire.Route, now time.Time) (latest trafficwire.Interval) {
@@ -62,9 +90,7 @@ func describeState(r *trafficwire.Route, now time.Time) string {
 	latest := latestInterval(r, now)
 	hasTrouble := func(c *trafficwire.Counts) bool { return float64(troubled(c)) > startShare*float64(c.Requests) }
 	switch {
-	case r.Failing:
-		return "is failing"
-	case mostFail(&r.LastMinute):
+	case fail(&r.LastMinute):
 		return "has had failures"
 	case r.Waiting > 0:
 		return fmt.Sprintf("has %d waiting", r.Waiting)
@@ -82,6 +108,8 @@ func describeState(r *trafficwire.Route, now time.Time) string {
 
 func describeLimit(l trafficwire.Limit) string {
 	switch {
+	case l.Throttled:
+		return "The backend rejects requests with 429 or 503, so the node sends fewer and retries them."
 	case l.RPS > 0:
 		return fmt.Sprintf("Requests wait for the limit %q, which allows %.4g a second.", l.Name, l.RPS)
 	case l.Name != "max_concurrent":
@@ -101,6 +129,9 @@ func describeRequests(c *trafficwire.Counts) string {
 	text := fmt.Sprintf("The last minute had %s: %s.", plural(c.Requests, "request"), describeOutcomes(c))
 	if c.Failed > 0 {
 		text += fmt.Sprintf(" At the backend, %d failed with a 5xx or without a response.", c.Failed)
+	}
+	if c.Refused > 0 {
+		text += fmt.Sprintf(" The backend refused %d with a 4xx.", c.Refused)
 	}
 	return text
 }
@@ -144,9 +175,13 @@ func Causes(r *trafficwire.Route) (kind, client string) {
 	return describe(r.Kinds[0]), describe(topClient(r))
 }
 
-// topClient returns the top user, unless a named program or a network has clearly more demand.
+// topClient returns the top user, unless a named program or a network has clearly more demand. A user with an ID and
+// a large share comes first, because all users of an API may have the same client library.
 func topClient(r *trafficwire.Route) trafficwire.Row {
-	const clearlyMore = 1.25
+	const clearlyMore, largeShare = 1.25, 0.3
+	if len(r.Users) > 0 && networkOf(r.Users[0].Name) == "" && r.Users[0].Demand() >= largeShare*r.Total.Demand() {
+		return r.Users[0]
+	}
 	top := trafficwire.Row{Name: "unknown"}
 	for _, rows := range [...][]trafficwire.Row{r.Users, r.Agents, r.Networks} {
 		for i := range rows {

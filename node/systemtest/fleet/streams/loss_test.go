@@ -3,6 +3,7 @@ package streams_test
 import (
 	"fmt"
 	"net/http"
+	"regexp"
 	"testing"
 	"time"
 
@@ -117,9 +118,9 @@ func TestLostCarrierFreesItsSlots(t *testing.T) {
 				if c := s.ask(s.Node, "bob", 10).Want(t, http.StatusOK, lastEvent); c.Took > 10*time.Second {
 					t.Errorf("the next call took %v", c.Took)
 				}
-				// The latest report was that of the eighth second. A token is due at the same instant, and may be in it.
-				got := s.usageOf("ada")
-				if name == "killed" && got != usage(1, 1, 5, 81) && got != usage(1, 1, 5, 82) {
+				// The latest report came two seconds before the loss. Tokens are due at the same instants as its timers.
+				estimate := regexp.MustCompile(`^1 calls, 1 failures, 5 tokens in, 8[0-4] out$`)
+				if got := s.usageOf("ada"); name == "killed" && !estimate.MatchString(got) {
 					t.Errorf("the owner has estimated %s", got)
 				}
 				broken.HangUp()

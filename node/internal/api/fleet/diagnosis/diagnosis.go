@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
+	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 )
 
@@ -33,6 +34,8 @@ type diagnosis struct {
 	fleetwire.Findings
 	misspelt map[string]bool             // the listed names that stand for a region with another name
 	details  map[string]fleetwire.Notice // by their text
+
+	routeProblems []fleetwire.RouteProblem
 }
 
 // Diagnose returns the health of a fleet.
@@ -60,7 +63,10 @@ func Diagnose(s Survey) fleetwire.Health {
 	d.compareRegions()
 	d.checkConditions()
 	hosts := d.checkOutages()
-	health := fleetwire.Health{SeenFrom: s.Self.ID, Findings: d.Findings, Regions: regions, DownHosts: hosts}
+	health := fleetwire.Health{
+		SeenFrom: s.Self.ID, Findings: d.Findings, Regions: regions, RouteProblems: d.routeProblems,
+		DownHosts: hosts, DownElsewhere: d.downElsewhere(hosts),
+	}
 	for _, text := range d.Notices {
 		n := d.details[text]
 		n.Kind = cmp.Or(n.Kind, "other")
@@ -111,9 +117,12 @@ func (d *diagnosis) absentOf(region string) []Absent {
 }
 
 func (d *diagnosis) rows(region, state string) []fleetwire.Node {
-	rows := []fleetwire.Node{}
+	rows, losses := []fleetwire.Node{}, d.losses()
 	for _, n := range d.nodesOf(region) {
-		rows = append(rows, fleetwire.Node{ID: n.ID, State: n.state(), Version: n.Version, Jobs: &n.Jobs})
+		rows = append(rows, fleetwire.Node{
+			ID: n.ID, State: n.state(), Version: n.Version, Jobs: &n.Jobs, Copies: n.Copies, HeldJobs: n.HeldJobs,
+			HasLostDisk: slices.ContainsFunc(losses, func(e census.Entry) bool { return e.ID == n.ID }),
+		})
 	}
 	for _, a := range d.absentOf(region) {
 		row := fleetwire.Node{ID: a.ID, State: down}

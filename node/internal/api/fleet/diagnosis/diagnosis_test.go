@@ -131,7 +131,8 @@ func TestIntendedStatesAreNoFault(t *testing.T) {
 func TestNetworkFaultIsNoLostRegion(t *testing.T) {
 	const link = "Region ams runs, but ord-1 and ord-2 cannot reach it.*"
 	newWorld().see("ord", "ams", redirect.Down).want(t, link)
-	newWorld().see("ord", "ams", redirect.Down).lose("ams", 0, Absent{Entry: copied}).want(t, link)
+	newWorld().see("ord", "ams", redirect.Down).lose("ams", 0, Absent{Entry: copied}).
+		want(t, "Region ams does not respond to ord-1 and ord-2, but iad-1 and iad-2 reached it at the last check.*")
 	newWorld().lose("ams", 0, Absent{}).lose("iad", 0, Absent{}).see("", "ams", redirect.Down).see("", "iad", redirect.Down).
 		want(t, "Region ord reaches no other region.*")
 }

@@ -7,13 +7,17 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 )
 
-// checkLosses reports each node that has returned without data that no other node has.
-func (d *diagnosis) checkLosses() {
+// losses returns the nodes that have returned without data that no other node has.
+func (d *diagnosis) losses() []census.Entry {
 	var entries []census.Entry
 	for _, n := range d.Nodes {
 		entries = append(entries, n.Census...)
 	}
-	for _, e := range census.WithLosses(entries) {
+	return census.WithLosses(entries)
+}
+
+func (d *diagnosis) checkLosses() {
+	for _, e := range d.losses() {
 		d.Faultf("Node %s has returned with another disk, and has lost %s. Start it with its former disk or a "+
 			"backup of that, or run `aquifer cluster forget %s` to accept the loss.",
 			e.ID, describeLoss(e.Loss()), display.ShellWord(e.ID))

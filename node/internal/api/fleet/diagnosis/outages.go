@@ -13,18 +13,18 @@ import (
 // maxOutages caps the hosts that get a sentence of their own.
 const maxOutages = 10
 
-// checkRoutes reports the routes that are down. Unlike other hosts, an operator has configured their backends.
-func (d *diagnosis) checkRoutes() {
-	byRoute := make(map[string][]Node)
+// downElsewhere returns the hosts that are down for some node, but are not among the given ones.
+func (d *diagnosis) downElsewhere(listed []fleetwire.DownHost) []string {
+	hosts := make(map[string]bool)
 	for _, n := range d.Nodes {
-		for _, route := range n.DownRoutes {
-			byRoute[route] = append(byRoute[route], n)
+		for _, h := range n.DownHosts {
+			hosts[h.Host] = true
 		}
 	}
-	for _, route := range slices.Sorted(maps.Keys(byRoute)) {
-		d.Faultf("Route %s is down at %s: no backend works. Start its backends, or see their health in `aquifer status` there.",
-			route, ids(byRoute[route]))
+	for _, h := range listed {
+		delete(hosts, h.Host)
 	}
+	return slices.Sorted(maps.Keys(hosts))
 }
 
 // checkOutages sums up the outages of the nodes in the scope, and returns each host once.
@@ -97,11 +97,12 @@ func describeOutages(hosts []fleetwire.DownHost) (texts []string) {
 		if h.Until-h.Since > (12 * time.Hour).Milliseconds() { // the time alone would read like the outage's start
 			outlook += " on " + time.UnixMilli(h.Until).UTC().Format(time.DateOnly)
 		}
-		if h.Paused {
-			outlook = "where it is paused"
+		state := "has been down since"
+		if h.Paused { // nothing checks it, so it may have recovered
+			state, outlook = "went down at", "where it is paused. Resume it to see whether it is back"
 		}
-		text := fmt.Sprintf("%s has been down since %s UTC. Its %s wait at %s, %s.",
-			h.Target, clock(h.Since), work, list(h.Nodes), outlook)
+		text := fmt.Sprintf("%s %s %s UTC. Its %s wait at %s, %s.",
+			h.Target, state, clock(h.Since), work, list(h.Nodes), outlook)
 		if h.Partial {
 			text = "A path of " + text
 		}

@@ -64,7 +64,7 @@ func TestPausedJobsDoNotBeginToFail(t *testing.T) {
 	w := newWorld().down("ams", time.Second, fleetwire.DownHost{Jobs: 1}).
 		down("ord", time.Minute, fleetwire.DownHost{Jobs: 7}).edit("ord", pause)
 	for scope, want := range map[fanout.Scope]string{
-		fanout.Region: "wait at ord-1 and ord-2, where it is paused.",
+		fanout.Region: "wait at ord-1 and ord-2, where it is paused. Resume it to see whether it is back.",
 		fanout.Fleet:  "begin to fail at 02:46:39 UTC.", // those of ams
 	} {
 		if got := w.diagnose(scope).Outages; len(got) != 1 || !strings.HasSuffix(got[0], want) {

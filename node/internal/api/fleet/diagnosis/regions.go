@@ -139,8 +139,10 @@ func (d *diagnosis) checkSilentRegion(region string, failures []Failure) string 
 		return asleep
 	case seen == redirect.Live && len(absent) == 0:
 		d.Faultf("Region %s passes its readiness check, but gives no report. Check its version, and any proxy in front of it.", region)
-	case reachedByOthers && seen == redirect.Down:
-		d.reportLink(region)
+	case reachedByOthers && seen == redirect.Down: // the others may not have noticed its loss yet
+		d.Faultf("Region %s does not respond to %s, but %s reached it at the last check. "+
+			"If that lasts, check the network between them, and its addresses in `aquifer regions --json` there.",
+			region, ids(d.seeing(region, redirect.Down)), ids(d.seeing(region, redirect.Live)))
 	case reachedByOthers && len(absent) == 0:
 		d.Faultf("Region %s runs, but %s has no address for it. Check %s there.", region, d.Self.ID, d.Self.Setting)
 	case len(absent)+len(failures)+len(d.seeing(region, redirect.Down)) == 0:

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/census"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/redirect"
@@ -15,6 +16,8 @@ type Survey struct {
 	Self Node
 	// Scope selects the nodes whose outages and conditions count. The default is all.
 	Scope fanout.Scope
+	// NamesClients is set if the reader may see users and their kinds of request.
+	NamesClients bool
 	// Nodes holds the nodes that have responded, including Self, and Absent the other known ones. Both are ordered by ID.
 	Nodes  []Node
 	Absent []Absent
@@ -40,6 +43,10 @@ type Checks struct {
 	DownHosts []fleetwire.DownHost `json:"down_hosts,omitempty"`
 	// DownRoutes names the routes of which no backend works, unless they are paused.
 	DownRoutes []string `json:"down_routes,omitempty"`
+	// Routes has the result of traffic.Brief. v0.13.0 sends none.
+	Routes   []trafficwire.Route `json:"routes,omitempty"`
+	Copies   *fleetwire.Copies   `json:"copies,omitzero"`
+	HeldJobs int                 `json:"held_jobs,omitzero"`
 	// Valkey maps the address of each Valkey that the node uses to its error, or to "".
 	Valkey map[string]string `json:"valkey"`
 	// FleetName is the name under which its keys in Valkey stand. v0.13.0 uses none.

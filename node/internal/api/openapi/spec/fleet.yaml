@@ -43,12 +43,26 @@ components:
         faults: {type: array, items: {type: string}, description: What is wrong and what to do. The wording may change.}
         notices: {type: array, items: {type: string}, description: States that may be intended.}
         outages: {type: array, items: {type: string}, description: The first ten of `down_hosts` as sentences.}
+        route_problems:
+          type: array
+          items: {$ref: "#/components/schemas/RouteProblem"}
+          description: The routes that are down, failing or overloaded. The first two kinds are also in `faults`.
+        down_elsewhere: {type: array, items: {type: string}, description: The hosts that are down only for nodes outside the scope.}
         down_hosts:
           type: array
           items: {$ref: "#/components/schemas/DownHost"}
           description: The targets and receivers for which work waits, the one with the most first. Each host appears once.
         notice_details: {type: array, items: {$ref: "#/components/schemas/Notice"}, description: One for each of `notices`.}
         regions: {type: array, items: {$ref: "#/components/schemas/FleetHealthRegion"}}
+    RouteProblem:
+      type: object
+      required: [kind, route, nodes, text]
+      properties:
+        kind: {type: string, description: "`down`, `failing` or `overloaded`."}
+        route: {type: string}
+        region: {type: string}
+        nodes: {type: array, items: {type: string}}
+        text: {type: string, description: "The place, the cause and the remedy. It names the top client only to an admin."}
     DownHost:
       type: object
       required: [host, target, jobs, webhooks, since, until, nodes]
@@ -93,6 +107,16 @@ components:
         state: {type: string, description: "`live`, `unready`, `draining`, `drained`, `stopped`, `down` or `unknown`."}
         version: {type: string}
         jobs: {type: integer, description: The last known number of unfinished jobs and pending webhooks.}
+        has_lost_disk: {type: boolean, description: "It has returned with another disk, and an operator has yet to accept the loss."}
+        held_jobs: {type: integer, description: "The jobs of its store's former node, which wait to be adopted or dropped."}
+        copies:
+          type: object
+          description: As `replication` in `GET /health`. Absent if the node does not respond, or keeps no copies.
+          required: [state, jobs_without_copy]
+          properties:
+            state: {type: string}
+            holder: {type: string}
+            jobs_without_copy: {type: integer}
     Fleet:
       type: object
       required: [self, regions]

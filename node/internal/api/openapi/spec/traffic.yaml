@@ -4,14 +4,17 @@ paths:
     get:
       operationId: getTraffic
       tags: [proxy]
-      summary: Get the state of the cluster's busy routes, and the top kinds of request and clients of the last five minutes
+      summary: Get the state of the busy routes, and the top kinds of request and clients of the last five minutes
       security: [{bearerToken: [admin]}, {headerToken: [admin]}]
+      parameters:
+        - {name: scope, in: query, schema: {type: string, enum: [node, region, fleet, cluster], default: region}}
       responses:
         "200":
-          description: The routes that have had requests, sorted by name.
+          description: The routes that have had requests, sorted by name. A route has an element for each region.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/TrafficReport"}
+        "400": {$ref: "#/components/responses/Invalid"}
         default: {$ref: "#/components/responses/Error"}
 components:
   schemas:
@@ -20,21 +23,24 @@ components:
       required: [routes, missing_nodes]
       properties:
         routes: {type: array, items: {$ref: "#/components/schemas/RouteTraffic"}}
-        missing_nodes: {type: array, description: The members that have not responded., items: {type: string}}
+        missing_nodes: {type: array, description: The members and regions that have not responded., items: {type: string}}
     RouteTraffic:
       type: object
       required: [name, summary, waiting, in_flight, limit, last_minute, visits, total, kinds, users, agents, networks, history]
       properties:
         name: {type: string}
+        region: {type: string}
         summary: {type: string, description: "The state in a few sentences, for a person. It may contain a client's text."}
         down: {type: boolean, description: No backend works.}
-        failing: {type: boolean, description: Most recent requests have failed.}
+        failing: {type: boolean, description: "Most of `recent` have failed, or over 90 % have failed or were refused."}
+        failure_status: {type: integer, description: The status of the latest such request. Absent if it got no response.}
         overloaded_since: {type: integer, format: int64, description: In Unix ms. Absent while the route keeps up.}
         waiting: {type: integer, format: int64}
         in_flight: {type: integer, format: int64}
         limit: {$ref: "#/components/schemas/TrafficLimit"}
         resumed_answers: {type: integer, format: int64, description: Answers that pages have resumed since the nodes started. Absent if it is 0.}
         lost_answers: {type: integer, format: int64, description: Answers whose pages have not returned within the limits. Absent if it is 0.}
+        recent: {$ref: "#/components/schemas/TrafficCounts"}
         last_minute: {$ref: "#/components/schemas/TrafficCounts"}
         visits: {$ref: "#/components/schemas/TrafficCounts"}
         total: {$ref: "#/components/schemas/TrafficCounts"}
@@ -49,12 +55,13 @@ components:
       required: [name]
       properties:
         name: {type: string, description: "`max_concurrent`, or the limit for which requests wait instead."}
-        max_concurrent: {type: integer, format: int64}
+        max_concurrent: {type: integer, format: int64, description: A configured limit is the total of the nodes that share it.}
+        throttled: {type: boolean, description: "The backend rejects requests, so the node sends fewer than its limits allow."}
         rps: {type: number, format: double, description: "The rate that another limit allows, if it is known."}
         reason: {type: string, description: Why the node has chosen that value. Absent if it is configured.}
     TrafficCounts:
       type: object
-      description: Requests that have ended. `total` covers five minutes, and `visits` the pages in browsers.
+      description: Requests that have ended. `total` covers five minutes, `recent` the latest 10 to 20 seconds or 10 requests, and `visits` the pages in browsers.
       required: [requests, sent, gave_up, rejected, delayed, wait_seconds, backend_seconds, unsent_seconds]
       properties:
         requests: {type: integer, format: int64}
@@ -62,6 +69,7 @@ components:
         gave_up: {type: integer, format: int64, description: Those whose client has left after at least a second without a response.}
         rejected: {type: integer, format: int64, description: Those that the node has rejected at one of its limits.}
         failed: {type: integer, format: int64, description: "Those that have got a 5xx from a backend, or an error in place of its response."}
+        refused: {type: integer, format: int64, description: "Those that have got a 4xx, unless that is an ordinary answer or a visitor of a site has got it."}
         delayed: {type: integer, format: int64, description: The other requests that have waited at least a second.}
         wait_seconds: {type: number, format: double, description: The sum of the waits of those that have neither given up nor been rejected.}
         backend_seconds: {type: number, format: double}

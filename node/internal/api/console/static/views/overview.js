@@ -8,24 +8,13 @@ import { bytes, count, duration, plural, rate } from "../format.js";
 import { href } from "../router.js";
 import { addReport, samplesOf } from "../samples.js";
 import { covered, scope } from "../scope.js";
-import { faultNotices, healthOf, refreshFaults } from "./faults.js";
+import { faultNotices, isAllClear, refreshFaults } from "./faults.js";
 import { noTargets, targetColumns, targetKey } from "./target-columns.js";
-import { load as loadTraffic, overloadNotices } from "./traffic.js";
 
 export const title = "Overview";
 
 const maxGapMS = 10_000; // a hidden tab or a sleeping computer misses samples
 const ranges = [{ label: "5 min", minutes: "5" }, { label: "15 min", minutes: "15" }, { label: "1 h" }];
-
-const trafficMS = 5000;
-const traffic = { report: null, askedAt: 0 };
-
-/** Updates the report in the background, because it waits for all nodes of the cluster. */
-function refreshTraffic() {
-  if (Date.now() - traffic.askedAt < trafficMS) return;
-  traffic.askedAt = Date.now();
-  loadTraffic().then(({ report }) => { traffic.report = report; }, () => { traffic.report = null; });
-}
 
 export async function load(_, last) {
   const reach = { scope: scope() };
@@ -35,7 +24,6 @@ export async function load(_, last) {
   const [list, report, health, history] = await Promise.all([
     get("targets", { ...reach, top: 5 }), get("stats", reach), get("health"), !continues && get("stats/history", reach),
   ]);
-  refreshTraffic();
   refreshFaults(reach.scope);
   const samples = addReport(history ? samplesOf(history) : last.samples, report);
   const withoutHistory = history ? history.missing_nodes ?? [] : last.withoutHistory;
@@ -49,17 +37,16 @@ export function view({ targets, total, report, health, samples, withoutHistory }
   const current = (perSecond) => (perSecond === undefined ? "–" : rate(perSecond < 10 ? Number(perSecond.toFixed(1)) : Math.round(perSecond)));
   const { sums, delayed } = report;
   const thisNode = [location.host, `up ${duration(stats.time - stats.started_at)}`,
-    ...resources(health.admission), ...copies(health.replication), ...allClear(healthOf(report.scope))].join(" · ");
+    ...resources(health.admission), ...copies(health.replication), isAllClear(report.scope) && "no faults in the fleet"]
+    .filter(Boolean).join(" · ");
   const alone = covered(report) === "this node";
   return [
     heading(alone ? title : `${title} of ${covered(report)}`, alone ? thisNode : `This node: ${thisNode}`,
       ranges.map((r) => h("a", { class: "button", href: href("", { minutes: r.minutes }), "aria-current": r === range && "true" }, r.label))),
     stats.draining && notice("warn", "The node is shutting down.", "The node rejects new jobs."),
-    faultNotices(report.scope, true),
+    faultNotices(report.scope),
     missingNodes(report.missing_nodes),
     historyNotice(report, withoutHistory),
-    overloadNotices(traffic.report),
-    replicationNotice(health.replication),
     tiles(
       ["Accepted", current(acceptedRate), `${count(sums.accepted)} since start`],
       ["Released", current(releasedRate), `${count(sums.released)} since start`],
@@ -92,38 +79,8 @@ function resources({ memory_mb: memory, db_bytes: store }) {
   return memory === undefined ? [] : [`memory ${bytes(memory * 2 ** 20)}`, `store ${bytes(store)}`];
 }
 
-const allClear = ({ faults, down_hosts: down }) => (faults?.length === 0 && !down ? ["no faults in the fleet"] : []);
-
 function copies(replication) {
   if (!replication) return [];
-  const { holder, wards, jobs_without_copy: uncopied } = replication;
-  return [holder && `copies at ${holder}`, `${plural(uncopied, "job")} without a copy`, wards && `holds the copies of ${wards.join(", ")}`].filter(Boolean);
-}
-
-const holderProblems = new Map([
-  ["no_holder", "has stopped, or cannot keep copies."],
-  ["unavailable", "does not respond."],
-  ["full", "is short of disk space."],
-]);
-
-const replicationProblems = new Map([
-  ["unavailable", "Valkey is unavailable."],
-  ["full", "Valkey is full."],
-  ["replicas_behind", "Too few of Valkey's replicas confirm writes."],
-  ["evicting", "Valkey may evict copies. Set its maxmemory-policy to noeviction."],
-  ["unverified", "Valkey denies INFO, so the node cannot check that it keeps copies."],
-  ["superseded", "Another process has started with this node's ID."],
-]);
-
-function replicationNotice(replication) {
-  if (replication?.fenced) {
-    return notice("warn", "The node holds back its copied jobs.", "It cannot reach the members that may have taken them over. The fleet's faults have the command.");
-  }
-  const { holder, state } = replication ?? {};
-  const problem = holder && holderProblems.has(state) ? `The holder ${holder} ${holderProblems.get(state)}` : replicationProblems.get(state);
-  if (problem) {
-    return notice("warn", "New jobs are not replicated.", problem);
-  }
-  const unreadable = replication?.unreadable_copies;
-  return unreadable > 0 && notice("warn", `The node cannot read the copies of ${plural(unreadable, "job")}.`, "Check AQUIFER_REPLICATION_KEYS.");
+  const { state, holder, jobs_without_copy: uncopied } = replication;
+  return [state === "ok" ? `copies at ${holder ?? "Valkey"}` : "new jobs get no copy", `${plural(uncopied, "job")} without a copy`];
 }

@@ -6,6 +6,7 @@ import { h } from "../dom.js";
 import { count, plural } from "../format.js";
 import { maskURLs } from "../secrets.js";
 import { faultNotices, healthOf, refreshFaults } from "./faults.js";
+import { regionButton } from "./fleet-actions.js";
 import { fleetMap } from "./fleet-map.js";
 import { condition, failedRoutes, milliseconds, perSecond, regionsOf } from "./fleet-model.js";
 
@@ -31,7 +32,7 @@ export function view({ status, regions }) {
   }
   return [
     heading(title, `${plural(regions.length, "region")} · This node is in ${status.self} · ${status.provider} discovery`),
-    faultNotices("fleet", true),
+    faultNotices("fleet"),
     status.discovery_error && notice("warn", "Discovery failed:", maskURLs(status.discovery_error)),
     regions.length === 1 && notice("warn", "No other region was found."),
     h("div", { class: "fleet-page" },
@@ -47,8 +48,10 @@ function regionCard(region) {
   const { text, tone } = condition(region);
   const distance = region.seen?.state === "live" && `${milliseconds(region.seen.latency_ms)} away`;
   const summary = [region.isSelf ? "this region" : distance, `${count(region.liveNodes)} of ${plural(region.allNodes, "node")} live`];
+  const diagnosed = healthOf("fleet").regions?.find(({ name }) => name === region.name);
   return h("section", { class: "card", "data-key": region.name },
-    h("header", {}, h("h2", {}, region.name, " ", badge(text, tone)), muted(summary.filter(Boolean).join(" · "))),
+    h("header", {}, h("h2", {}, region.name, " ", badge(text, tone)), muted(summary.filter(Boolean).join(" · ")),
+      diagnosed && regionButton(diagnosed)),
     explanation(region),
     region.nodes.length > 0 && table(columns, region.nodes, (node) => node.id));
 }

@@ -2,10 +2,10 @@
 
 import { get } from "../api.js";
 import { chart, stackedChart } from "../chart.js";
-import { card, empty, heading, link, meter, missingNodes, muted, notice, table } from "../components.js";
+import { card, empty, heading, meter, missingNodes, muted, notice, table } from "../components.js";
 import { h } from "../dom.js";
 import { compact, count, elapsed, percent, visible } from "../format.js";
-import { href } from "../router.js";
+import { inScope, scope } from "../scope.js";
 
 export const title = "Traffic";
 
@@ -14,35 +14,32 @@ const chartedKinds = 5;
 const shownKinds = 6;
 const shownClients = 3;
 
-/** Returns the report of the cluster's routes, or null without an admin token. */
+/** Returns the report of the scope's routes, or null without an admin token. */
 export async function load() {
+  const reach = scope();
   try {
-    return { report: await get("traffic") };
+    return { report: await get("traffic", { scope: reach }), scope: reach };
   } catch (error) {
     if (error.status !== 403) throw error;
     return { report: null };
   }
 }
 
-export function view({ report }, { stats }) {
-  const top = heading(title, "The requests to the routes of all nodes in the last five minutes.");
+const isTroubled = (r) => Boolean(r.overloaded_since || r.down || r.failing);
+
+export function view({ report, scope: reach }, { stats }) {
+  const top = heading(title, `The requests to the routes of all nodes ${inScope(reach)}, in the last five minutes.`);
   if (!report) return [top, empty("This page needs an admin token", "It names the kinds of request and the clients of all users.")];
-  const routes = report.routes.toSorted((a, b) => !a.overloaded_since - !b.overloaded_since);
+  const routes = report.routes.toSorted((a, b) => isTroubled(b) - isTroubled(a));
   return [top, missingNodes(report.missing_nodes),
     routes.length === 0 ? empty("No requests", "No route has had a request in the last five minutes.") : routes.map((r) => route(r, stats.time))];
-}
-
-/** Warns of each overloaded route, for another page. */
-export function overloadNotices(report) {
-  return report?.routes.filter((r) => r.overloaded_since)
-    .map((r) => notice("bad", "Route", visible(r.summary), " ", link(href("traffic"), "Show the traffic")));
 }
 
 function route(r, now) {
   const clients = [["Agent", r.agents], ["Network", r.networks], ["User", r.users]]
     .flatMap(([sort, rows]) => rows.slice(0, shownClients).map((row) => ({ ...row, sort })));
-  return h("div", { class: "route-traffic", "data-key": r.name },
-    notice(r.overloaded_since || r.down || r.failing ? "bad" : "good", "Route", visible(r.summary)),
+  return h("div", { class: "route-traffic", "data-key": `${r.name} ${r.region}` },
+    notice(isTroubled(r) ? "bad" : "good", r.region ? `In ${r.region}, route` : "Route", visible(r.summary)),
     r.history.length > 0 && [
       charts(r, now),
       card({ title: "Top clients" }, table(columns("Client", r.total), clients, (row) => `${row.sort} ${row.name}`)),
@@ -90,6 +87,7 @@ const columns = (label, total) => [
   { label: "Backend time", kind: "short", cell: (row) => share(row.backend_seconds, total.backend_seconds) },
   { label: "Demand", kind: "number", cell: (row) => percent(demand(row) / (demand(total) || 1)) },
   { label: "Requests", kind: "number", cell: (row) => count(row.requests) },
+  { label: "Failed", kind: "number", cell: ({ failed = 0, refused = 0 }) => count(failed + refused) },
   { label: "Cost", kind: "number", cell: (row) => (row.sent > 0 ? elapsed((1000 * row.backend_seconds) / row.sent) : muted("–")) },
   { label: "Wait", kind: "number", cell: (row) => (answered(row) > 0 ? elapsed(meanWaitMS(row)) : muted("–")) },
   { label: "Gave up", kind: "number", cell: (row) => count(row.gave_up) },
