@@ -62,10 +62,13 @@ func TestTroubleInAnotherRegionShowsWithItsTotalLimit(t *testing.T) {
 	ord, ams := startRegions(t, withFile(t, "defaults: {rps: 200}\nroutes: {gpu: {url: %q, rps: 100, max_concurrent: 8, shared: true}}", slow.URL))
 	p := openConsole(ord[0], "")
 	p.see("no faults in the fleet")
+	down := client.Submission{URL: "http://down.example.com/"}
+	ams[0].submitAsMany(1, down) // jobs wait only for a host that has worked
+	p.waitFor(`(await (await fetch("/stats?scope=fleet")).json()).backlog === 0`)
 	for _, n := range ams {
 		n.down.Store(true)
 	}
-	ams[0].submit(6, client.Submission{UserID: "ada", URL: "http://down.example.com/"})
+	ams[0].submitAsMany(4, down)
 	p.see("Down in another region: down.example.com")
 	p.seeNo("no faults")
 
@@ -85,7 +88,7 @@ func TestOperatorCommandsNodesAndRegions(t *testing.T) {
 	p.seeNo("ams-1")
 	p.press("[role=switch]")
 	p.inspect("cluster-fleet", "#/cluster", "ams-1", "at ams-2")
-	p.press(`[aria-label="Reload the configuration"]`)
+	p.press(`[aria-label="Reload configuration of all nodes"]`)
 	p.confirm("Reloaded 4 of 4 nodes")
 
 	p.visit("#/regions")

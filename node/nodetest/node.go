@@ -236,6 +236,7 @@ func (n *Node) WaitIdle() {
 // persistentGauges returns the gauges that need not be zero after a shutdown.
 func persistentGauges() map[string]bool {
 	return map[string]bool{
+		"aquifer_fleet_problems":              true,
 		"aquifer_websocket_transcript_copies": true, "aquifer_websocket_transcripts_without_copy": true,
 		"aquifer_replication_held_copies": true, "aquifer_replication_held_bytes": true, "aquifer_replication_fenced": true,
 		"aquifer_history_jobs": true, "aquifer_history_bytes": true,

@@ -174,8 +174,10 @@ func (s *Service) addressOf(id string) string {
 	return ""
 }
 
-func (s *Service) self() Node {
-	node := Node{ID: s.NodeID, State: live, Load: new(s.Load())}
+func (s *Service) self() Node { return s.withLoad(s.Load()) }
+
+func (s *Service) withLoad(load Load) Node {
+	node := Node{ID: s.NodeID, State: live, Load: &load}
 	if s.Draining() {
 		node.State = draining
 	}

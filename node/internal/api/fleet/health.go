@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/caller"
 	"github.com/aquifer-fleet/aquifer/internal/network/httpjson"
@@ -135,7 +137,9 @@ func (s *Service) checkCluster(ctx context.Context) []checkedNode {
 func (s *Service) checkSelf(ctx context.Context) checkedNode {
 	ctx, cancel := context.WithTimeout(ctx, checksTimeout)
 	defer cancel()
-	return checkedNode{Node: s.self(), Checks: s.Checks(ctx)}
+	// A survey reads no metrics, because each reading starts another survey.
+	load := Load{Peers: PeerRegions(s.Regions, prometheus.Gatherers{})}
+	return checkedNode{Node: s.withLoad(load), Checks: s.Checks(ctx)}
 }
 
 // signatureError is the reason for which a node has rejected this node's secret or clock.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"strings"
 	"sync"
@@ -83,6 +84,16 @@ func (f *fleet) wantProblems(name string, want ...string) {
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		f.t.Errorf("%s exports %q, want %q", name, got, want)
 	}
+}
+
+func TestOneScrapeStartsOneSurvey(t *testing.T) {
+	run(t, fourNodes, nil, func(f *fleet) {
+		f.wantProblems("ord-1", noOtherFault)
+		time.Sleep(time.Minute)
+		if got := f.nodes["ams-1"].Gauge("aquifer_fleet_problems"); !math.IsNaN(got) {
+			f.t.Errorf("a node that was never scraped has made a survey, with the result %v", got)
+		}
+	})
 }
 
 const noOtherFault = `{kind="fault",region="",route=""} 0`

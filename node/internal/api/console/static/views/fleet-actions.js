@@ -22,7 +22,7 @@ function describeMove({ jobs, left, uncopied, obstacles = [] }, summary = `Moved
   return { summary: `${summary} Jobs left: ${left}.`, warnings: texts.filter(Boolean).map((text) => ({ text })) };
 }
 
-export const reloadButton = () => command("Reload", "the configuration", {
+export const reloadButton = () => command("Reload configuration", "of all nodes", {
   title: "Reload the configuration of all nodes?",
   text: "Each node reads its own YAML file, tokens and certificates again. It keeps a file's old contents if the new ones are invalid.",
   fields: () => checkbox("force", "Apply a file even if it leaves a working route without a working backend"),
