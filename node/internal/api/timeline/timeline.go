@@ -58,30 +58,39 @@ type reports struct {
 	sessionsErr, usageErr, routesErr error
 }
 
-// ParseFilter returns the filter of a timeline's jobs. A job's ID starts with its time, so before is a cursor.
-func ParseFilter(query string) (fleetjobs.Filter, error) {
+// Filter selects a page of a timeline.
+type Filter struct {
+	jobs fleetjobs.Filter
+	// continues is false for the first page.
+	continues bool
+}
+
+// ParseFilter parses the query of a request. A job's ID starts with its time, so before becomes a cursor of the jobs.
+func ParseFilter(query string) (Filter, error) {
 	params, err := apiwire.ParseParams(query, "user_id", "before", "limit", "cursor")
 	if err != nil {
-		return fleetjobs.Filter{}, err
+		return Filter{}, err
 	}
 	if !params.Has("user_id") {
-		return fleetjobs.Filter{}, fault.New(fault.Invalid, "user_id is required")
+		return Filter{}, fault.New(fault.Invalid, "user_id is required")
 	}
 	before, err := apiwire.TimeParam(params, "before")
 	if err != nil {
-		return fleetjobs.Filter{}, err
+		return Filter{}, err
 	}
 	params.Del("before")
-	if before != 0 && params.Get("cursor") == "" {
+	continues := params.Get("cursor") != ""
+	if before != 0 && !continues {
 		end := time.UnixMilli(min(before, time.Now().Add(time.Hour).UnixMilli()))
 		params.Set("cursor", fleetjobs.CursorOf(job.FirstIDAt(end)))
 	}
-	return fleetjobs.ParseFilter(params, fleetjobs.DefaultLimit, fanout.Fleet)
+	jobs, err := fleetjobs.ParseFilter(params, fleetjobs.DefaultLimit, fanout.Fleet)
+	return Filter{jobs, continues}, err
 }
 
 // Read returns the page that a filter from ParseFilter selects.
-func (s Sources) Read(ctx context.Context, jobs *fleetjobs.Service, f fleetjobs.Filter) (Page, error) {
-	q := f.StoreQuery()
+func (s Sources) Read(ctx context.Context, jobs *fleetjobs.Service, f Filter) (Page, error) {
+	q := f.jobs.StoreQuery()
 	lastDay, end := time.Now(), time.Now().Add(time.Hour) // another node's clock may be ahead
 	if !q.Before.IsZero() {
 		lastDay, end = q.Before.Time(), q.Before.Time()
@@ -98,26 +107,31 @@ func (s Sources) Read(ctx context.Context, jobs *fleetjobs.Service, f fleetjobs.
 	if s.Routes != nil {
 		asking.Go(func() { got.routes, got.routesErr = s.Routes(ctx, q.UserID) })
 	}
-	found, err := jobs.List(ctx, fleetjobs.Origin{}, f)
+	found, err := jobs.List(ctx, fleetjobs.Origin{}, f.jobs)
 	asking.Wait()
 	if err != nil {
 		return Page{}, err
 	}
 	return Page{
-		UserID: q.UserID, Entries: got.entries(found, end), NextCursor: fleetjobs.CursorOf(found.Next),
+		UserID: q.UserID, Entries: got.entries(found, end, f.continues), NextCursor: fleetjobs.CursorOf(found.Next),
 		Usage: append([]usagewire.Row{}, got.usage.Usage...), Routes: append([]users.User{}, got.routes.Users...),
 		Missing: got.missing(found),
 	}, nil
 }
 
 // entries merges a page of jobs with the sessions that were last active in its time, which ends before end.
-func (r *reports) entries(found fleetjobs.Selection, end time.Time) []entry {
+// The first page also has the sessions that began before end and have later messages.
+func (r *reports) entries(found fleetjobs.Selection, end time.Time, continues bool) []entry {
 	entries := []entry{}
 	for _, j := range found.Jobs {
 		entries = append(entries, entry{At: j.Summary.CreatedAt, Job: &j.Summary})
 	}
 	for _, s := range r.sessions.Sessions {
-		if found.Next.Time().UnixMilli() <= s.UpdatedAt && s.UpdatedAt < end.UnixMilli() {
+		onPage := found.Next.Time().UnixMilli() <= s.UpdatedAt
+		if s.UpdatedAt >= end.UnixMilli() {
+			onPage = !continues && int64(s.Epoch) < end.UnixMilli() // an epoch is the time of its start
+		}
+		if onPage {
 			entries = append(entries, entry{At: s.UpdatedAt, Session: s})
 		}
 	}

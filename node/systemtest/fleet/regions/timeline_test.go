@@ -42,6 +42,11 @@ func TestTimelineHasOneUsersJobsAndSessionsOfAllRegionsInOrder(t *testing.T) {
 		}
 		want(time.Time{}, 2, "[ada-chat-ord-1 ada-job-ord-1 ada-chat-iad-2 ada-job-iad-2] []")
 		want(times[2], 9, "[ada-chat-iad-2 ada-job-iad-2 ada-chat-ams-2 ada-job-ams-2] []")
+		// A later message must not hide a chat that had begun by then.
+		if _, err := w.ams[1].Client().Append(t.Context(), client.SessionName{ID: "ada-chat-ams-2", UserID: "ada"}, "2", []byte("2")); err != nil {
+			t.Fatal(err)
+		}
+		want(times[2], 9, "[ada-chat-ams-2 ada-chat-iad-2 ada-job-iad-2 ada-job-ams-2] []")
 		for _, n := range w.iad {
 			n.Kill(nodetest.ProcessDeath)
 		}

@@ -27,7 +27,7 @@ paths:
       security: [{bearerToken: [admin]}, {headerToken: [admin]}]
       parameters:
         - {name: user_id, in: query, schema: {type: string, minLength: 1}, description: Required without a user token.}
-        - {name: before, in: query, schema: {type: integer, format: int64, minimum: 100000000000}, description: "Only earlier entries, in Unix milliseconds."}
+        - {name: before, in: query, schema: {type: integer, format: int64, minimum: 100000000000}, description: "Only earlier entries, in Unix milliseconds. The first page also has the sessions that began earlier and have later messages."}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 50}, description: The most jobs and calls on the page.}
         - {name: cursor, in: query, schema: {type: string}, description: The `next_cursor` of the previous page.}
       responses:
