@@ -35,6 +35,7 @@ type (
 	recordLine struct {
 		Kind       string               `json:"kind"`
 		Cursor     protocol.Cursor      `json:"cursor"`
+		Number     uint64               `json:"number"`
 		RecordedAt int64                `json:"recorded_at"`
 		Direction  transcript.Direction `json:"direction"`
 		Type       protocol.Type        `json:"type"`
@@ -51,6 +52,9 @@ type (
 		Kind   string          `json:"kind"`
 		Cursor protocol.Cursor `json:"cursor"`
 		More   bool            `json:"more"`
+		// Previous and Last are the cursors after which the previous page and the last page start.
+		Previous protocol.Cursor `json:"previous,omitzero"`
+		Last     protocol.Cursor `json:"last,omitzero"`
 	}
 	// errorLine is the last line after a failure.
 	errorLine struct {
@@ -62,7 +66,7 @@ type (
 func recordOf(e *transcript.Entry, b transcript.Bounds) recordLine {
 	line := recordLine{
 		Kind: "record", Cursor: b.StreamID(e.Cursor), RecordedAt: e.RecordedAt, Direction: e.Direction, Type: e.Type, MessageID: e.MessageID,
-		CausedBy: e.CausedBy, Generation: e.Generation,
+		CausedBy: e.CausedBy, Generation: e.Generation, Number: e.Cursor.Seq,
 	}
 	if json.Valid(e.Payload) && utf8.Valid(e.Payload) {
 		line.Payload = e.Payload
@@ -115,7 +119,22 @@ func (rd *Reader) writeLines(w http.ResponseWriter, r *http.Request, s transcrip
 			at, records, size = entries[i].Cursor.Seq, records+1, size+len(entries[i].Payload)
 		}
 	}
-	out.write(endLine{"end", s.StreamID(s.At(at)), at < s.Newest})
+	end := endLine{Kind: "end", Cursor: s.StreamID(s.At(at)), More: at < s.Newest}
+	if q.limit > 0 && after.Seq >= s.Oldest {
+		end.Previous = s.StreamID(s.At(pageStart(s.Bounds, after.Seq, q.limit)))
+	}
+	if end.More {
+		end.Last = s.StreamID(s.At(max(pageStart(s.Bounds, s.Newest, q.limit), at)))
+	}
+	out.write(end)
+}
+
+// pageStart returns the position after which a page must start to end at last, or 0 if that page is the first.
+func pageStart(b transcript.Bounds, last uint64, limit int) uint64 {
+	if last < b.Oldest+uint64(limit) {
+		return 0
+	}
+	return last - uint64(limit)
 }
 
 // read returns a page with at least one entry after seq, unless all have been trimmed. Otherwise it returns why it cannot.

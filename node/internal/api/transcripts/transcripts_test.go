@@ -44,10 +44,10 @@ func get(t *testing.T, c transcript.Catalog, path string) *httptest.ResponseReco
 
 func TestExportSaysWhatItLacks(t *testing.T) {
 	record := func(seq, rest string) string {
-		return `{"kind":"record","cursor":"9-` + seq + `","recorded_at":0,"direction":"","type":"end"` + rest + "}\n"
+		return `{"kind":"record","cursor":"9-` + seq + `","number":` + seq + `,"recorded_at":0,"direction":"","type":"end"` + rest + "}\n"
 	}
 	const two, end = `{"kind":"trimmed","missing":2}` + "\n", `{"kind":"end","cursor":"9-7","more":false}`
-	const more = `{"kind":"end","cursor":"9-3","more":true}`
+	more := func(last string) string { return `{"kind":"end","cursor":"9-3","more":true,"last":"` + last + `"}` }
 	large := `"` + strings.Repeat("x", limitedBytes) + `"`
 	for name, tt := range map[string]struct {
 		query string
@@ -57,10 +57,16 @@ func TestExportSaysWhatItLacks(t *testing.T) {
 		"trimmed before and during": {"", scripted{seqs: []uint64{3, 6, 7, 8}}, two + record("3", "") + two + record("6", "") + record("7", "") + end},
 		"trimmed past the end":      {"&after=9-5", scripted{seqs: []uint64{20}}, two + end},
 		"nothing new":               {"&after=9-7", scripted{}, end},
-		"limit":                     {"&after=9-2&limit=1", scripted{seqs: []uint64{3, 4}}, record("3", "") + more},
-		"size":                      {"&after=9-2&limit=9", scripted{seqs: []uint64{3, 4}, payload: large}, record("3", `,"payload":`+large) + more},
+		"limit":                     {"&after=9-2&limit=1", scripted{seqs: []uint64{3, 4}}, record("3", "") + more("9-6")},
+		"size":                      {"&after=9-2&limit=9", scripted{seqs: []uint64{3, 4}, payload: large}, record("3", `,"payload":`+large) + more("9-3")},
 		"failure":                   {"", scripted{seqs: []uint64{3, 0}}, two + record("3", "") + `{"kind":"error","error":"` + storeFailure + `"}`},
 		"expiry":                    {"", scripted{}, `{"kind":"error","error":"the transcript expired or was lost during the export"}`},
+		"last page": {
+			"&after=9-6&limit=3", scripted{seqs: []uint64{7}}, record("7", "") + end[:len(end)-1] + `,"previous":"9-3"}`,
+		},
+		"after a short first page": {
+			"&after=9-6&limit=4", scripted{seqs: []uint64{7}}, record("7", "") + end[:len(end)-1] + `,"previous":"9-0"}`,
+		},
 		"indented JSON": {
 			"&after=9-6", scripted{seqs: []uint64{7}, payload: "[\n9007199254740993, \"<\"]"}, record("7", `,"payload":[9007199254740993,"<"]`) + end,
 		},

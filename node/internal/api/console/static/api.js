@@ -51,9 +51,11 @@ export const openStream = (path, signal) => fetch(apiURL(path), { headers: token
 
 const tokenHeader = () => (token.get() ? { "X-Aqueduct-Token": token.get() } : {});
 
-/** Saves a response as a file. It fails, and saves nothing, if the response is cut off. */
-export async function download(path, filename) {
-  const url = URL.createObjectURL(await request("GET", path, undefined, "blob"));
+/** Saves a response as a file. It fails, and saves nothing, if the response is cut off or check throws for its Blob. */
+export async function download(path, filename, check) {
+  const blob = await request("GET", path, undefined, "blob");
+  await check?.(blob);
+  const url = URL.createObjectURL(blob);
   Object.assign(document.createElement("a"), { href: url, download: filename }).click();
   setTimeout(URL.revokeObjectURL, timeoutMS, url);
 }

@@ -238,6 +238,7 @@ components:
       properties:
         kind: {type: string, enum: [start, trimmed, record, end, error]}
         cursor: {type: string, description: "The position of a `record`, or in `end` the next `after`."}
+        number: {type: integer, description: "Counts the records from 1, including trimmed ones. Unlike a cursor, it never jumps."}
         recorded_at: {type: integer, description: Unix milliseconds.}
         direction: {type: string, description: "`client` or `backend`."}
         type: {type: string, description: The record's type. Later releases may add types.}
@@ -248,4 +249,6 @@ components:
         payload_base64: {type: string, description: Replaces a payload that is not JSON in UTF-8.}
         missing: {type: integer, description: "In `trimmed`, the number of records that are missing at this position."}
         more: {type: boolean, description: "In `end`, whether `limit` has left out records."}
+        previous: {type: string, description: "In `end`, the `after` of the previous page, if the request has a `limit` and there is one."}
+        last: {type: string, description: "In `end`, the `after` of the last page, if `more` is true."}
         error: {type: string, description: "In `error`, why the export stopped."}

@@ -36,9 +36,14 @@ export function sessionName({ key, session_id: id, route, user_id: user }) {
   return id ? visible(id) : `Key ${key.slice(0, 12)}…`;
 }
 
+/** Returns the cursor before a transcript's first message. It tells the transcripts of one session apart. */
+export const startOf = ({ epoch }) => `${epoch}-0`;
+
 /** Links to the messages after a cursor. A user token cannot select a session by its key. */
-export const sessionHref = ({ key, session_id, user_id, route, host }, after) =>
-  href(`websockets/${key}`, { session_id: user_id && session_id, user_id, route, host, after });
+export function sessionHref(session, after = startOf(session)) {
+  const { key, session_id, user_id, route, host } = session;
+  return href(`websockets/${key}`, { session_id: user_id && session_id, user_id, route, host, after });
+}
 
 export function sessionList({ sessions, cursor, unreachable, loadedAt, error }, parameters, now) {
   if (error?.status === 403) return empty("Sessions are hidden", "Listing sessions and reading their messages needs an admin token.");
@@ -57,7 +62,7 @@ export function sessionList({ sessions, cursor, unreachable, loadedAt, error }, 
 
 const columns = (now) => [
   { label: "Session", kind: "wide",
-    cell: (s) => h("span", { class: "clip" }, link(sessionHref(s, `${s.epoch}-0`), code(sessionName(s)))) },
+    cell: (s) => h("span", { class: "clip" }, link(sessionHref(s), code(sessionName(s)))) },
   { label: "Node", kind: "short", cell: (s) => s.node },
   { label: "Messages", kind: "number", cell: (s) => [count(s.records), s.trimmed > 0 && note(`${count(s.trimmed)} trimmed`)] },
   { label: "Last active", kind: "number", cell: (s) => h("span", { title: time(s.updated_at) }, ago(now - s.updated_at)) },

@@ -9,6 +9,8 @@ import { navigate, reload } from "../router.js";
 import { loadSessions, sessionList } from "./sessions.js";
 
 export const title = "WebSockets";
+export const fixedScope = "The list has only this region's sessions, because each region lists its own store. " +
+  "Open by ID and a user's page cover all regions.";
 
 // The totals are live. The list is a snapshot, because it scans the store of every member.
 export async function load({ parameters }, last) {
@@ -40,9 +42,15 @@ export function view({ websocket: ws, list }, { parameters, stats }) {
 function openByID() {
   openDialog({
     title: "Open a session",
-    text: "In a cluster, the node also finds the sessions of other members.",
-    fields: field("Session ID", { name: "id", required: true }),
+    text: "The node looks in all regions. A chat at a site also needs its user and its route.",
+    fields: [
+      field("Session ID", { name: "session_id", required: true }),
+      field("User ID, if it has a user", { name: "user_id" }),
+      field("Route, if it is at a site", { name: "route" }),
+      field("Host, if the route serves several", { name: "host" }),
+    ],
     submit: "Open",
-    action: ({ id }) => navigate("websockets/session", { session_id: id.trim() }),
+    action: (values) => navigate("websockets/session",
+      Object.fromEntries(Object.entries(values).map(([name, value]) => [name, value.trim()]))),
   });
 }
