@@ -1,7 +1,6 @@
 // The page of one user: jobs, calls and sessions in the order of time, with usage and limits, for the whole fleet.
 
-import { openDialog } from "../actions.js";
-import { get, removeUser } from "../api.js";
+import { get } from "../api.js";
 import { actions, badge, card, code, empty, field, filters, heading, link, muted, note, notice, table } from "../components.js";
 import { h } from "../dom.js";
 import { count, elapsed, plural, time, visible } from "../format.js";
@@ -9,6 +8,7 @@ import { href, reload } from "../router.js";
 import { statusBadge } from "./job-summary.js";
 import { request, response, took, waited } from "./jobs.js";
 import { sessionHref, sessionName } from "./sessions.js";
+import { confirmDelete } from "./user-delete.js";
 import { reasonName } from "./wait-reasons.js";
 
 const minuteMS = 60_000;
@@ -50,34 +50,16 @@ export function view(data, { parameters }) {
   ];
 }
 
-function confirmDelete(id) {
-  openDialog({
-    title: `Delete the user ${visible(id)}?`,
-    text: "All regions cancel this user's jobs and batches, drop the pending webhooks, and delete the jobs, results, idempotency keys, " +
-      "files, batches and sessions for good. The usage stays in the totals without the name, and shared jobs stay.",
-    fields: field("Host, if several hosts of a site have this user ID", { name: "host" }),
-    submit: "Delete the user",
-    danger: true,
-    action: ({ host }) => removeUser(id, host.trim()).then(describeDeletion),
-  });
-}
-
-function describeDeletion({ removed, skipped_nodes: skipped = [], operation_id: operation, may_still_run: mayRun }) {
-  const summary = `Deleted ${plural(removed.jobs, "job")}, ${plural(removed.sessions, "session")}, ${plural(removed.files, "file")} and ` +
-    `${count(removed.batches)} ${removed.batches === 1 ? "batch" : "batches"}, and dropped ${plural(removed.webhooks, "webhook")}.`;
-  const problems = skipped.map((n) => `it has not finished at ${n.node_id} (${n.error})`);
-  if (mayRun) problems.push("the user's jobs may still run there");
-  if (skipped.length > 0) problems.push(operation ? "the deletion is stored for their return" : "repeat the deletion later");
-  return { summary, warnings: problems.map((text) => ({ text })) };
-}
-
 const ofJob = (cell) => ({ job }) => (job ? cell(job) : muted("–"));
-const entryHref = ({ job, session }) => (job ? href(`jobs/${job.job_id}`) : sessionHref(session, `${session.epoch}-0`));
+const entryHref = ({ job, session }) => (job ? href(`jobs/${job.job_id}`) : sessionHref(session));
+
+const describeSession = (s) =>
+  [code(sessionName(s)), note(`${plural(s.records, "message")}, begun ${time(Number(s.epoch))}`)];
 
 const entryColumns = [
   { label: "Time", kind: "short wide", cell: (e) => link(entryHref(e), time(e.at)) },
   { label: "Request", kind: "wide",
-    cell: ({ job, session }) => (job ? request(job) : [code(sessionName(session)), note(plural(session.records, "message"))]) },
+    cell: ({ job, session }) => (job ? request(job) : describeSession(session)) },
   { label: "Status", kind: "short",
     cell: ({ job, session }) => [job ? statusBadge(job) : badge("session"), note((job ?? session).region)] },
   { label: "Response", kind: "short", cell: ofJob(response) },

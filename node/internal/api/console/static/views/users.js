@@ -16,7 +16,7 @@ const units = { total_tokens: "tokens", backend_seconds: "backend time", calls: 
 const ranges = [{ label: "Today" }, { label: "7 days", days: 7 }, { label: "31 days", days: 31 }];
 
 export const title = "Users";
-export const fixedScope = "Usage always covers all regions, as budgets do.";
+export const fixedScope = "Usage always covers all regions, as the daily limits do.";
 
 export async function load({ parameters: { user_id, days } }) {
   const range = ranges.find((r) => r.days === Number(days)) ?? ranges[0];
@@ -64,14 +64,17 @@ export function view(data, { parameters }) {
     missingNodes(data.missing),
     filters("users", field("User ID", { name: "user_id", value: parameters.user_id ?? "" }),
       h("input", { type: "hidden", name: "days", value: parameters.days ?? "" })),
-    results(data),
+    results(data, parameters.user_id),
   ];
 }
 
-function results({ range, users, samples, error }) {
+function results({ range, users, samples, error }, id) {
   const when = range.days ? `in ${range.label}` : "today";
   if (error) return empty("Enter a user ID", `The node responded: ${error.message}.`);
-  if (users.length === 0) return empty(`No calls ${when}`, "A user appears with their first call through a route.");
+  if (users.length === 0) {
+    return empty(`No calls ${when}`, ["A user appears here with their first call through a route. ",
+      id && link(href("user", { user_id: id }), "See this user's jobs and sessions")]);
+  }
   const all = totals(users);
   const unit = unitOf(users);
   const share = (user, of = unit) => user[of] / all[of];
