@@ -863,7 +863,7 @@ export class Session {
  * @typedef {object} SessionHistory
  * @property {boolean} earlier The node has earlier messages, which the method earlier gets.
  * @property {boolean} trimmed The oldest messages were dropped to make room.
- * @property {boolean} unavailable The node cannot reach the history now. No append arrives.
+ * @property {boolean} unavailable The page cannot reach a node, or the node the history. No append arrives.
  * @property {boolean} lost Messages may be missing: a transcript was lost or deleted, or no longer had the cursor.
  */
 
@@ -1435,6 +1435,7 @@ export class ResumingWebSocket extends SocketBase {
     const mayBeRefusal = this.#outage && (code === 1006 || cause instanceof NoNodeError);
     this.#online = false;
     this.#standIn?.disconnected();
+    if (this.#persists && this.#outage && !this.#rejection) this.#history.update({ unavailable: true }); // an attempt has failed
     this.#checkPatience(cause);
     if (mayBeRefusal) this.#probe?.handshakeFailed();
     else this.#probe?.reset();
@@ -1649,6 +1650,8 @@ class HistoryTracker {
     if (type === "loss") this.#relayed = null;
     // The node replays everything if a restore has undone the cursor. A node of v0.12.0 always does.
     if (epochOf(cursor) === epochOf(this.cursor) && !isAfter(cursor, this.cursor)) return false;
+    // An inbox that was deleted continues in a new epoch, without a marker.
+    if (epochOf(cursor) !== epochOf(this.cursor) && !this.cursor.endsWith("-0")) this.update({ lost: true });
     this.cursor = cursor;
     return hasContent(message) && !this.#relayed?.has(key);
   }

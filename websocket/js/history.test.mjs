@@ -75,6 +75,7 @@ test("history reports what the page lacks", async (t) => {
     [{}, (f) => f.connect(event(1, "1"), loss(2, "backend_lost")), {}],
     [{}, (f) => connect(f, { oldest: "7-9" }), { trimmed: true }],
     [{}, (f) => f.connect(loss(1, "transcript_lost")), { lost: true }],
+    [{}, (f) => f.connect(event(1, "1"), event(1, "2").replace('"7-1"', '"8-1"')), { lost: true }],
     [{}, unrecorded, { unavailable: true }],
     [{ from: "6-5" }, (f) => connect(f, { stream_id: "7-0" }), { lost: true }],
     [{ from: "7-5" }, (f) => connect(f, { stream_id: "7-8", oldest: "7-9" }), { trimmed: true, lost: true }],
@@ -83,6 +84,19 @@ test("history reports what the page lacks", async (t) => {
     await open(f);
     assert.deepEqual(f.ws.history, { ...WHOLE, ...want });
   }
+});
+
+test("an inbox that reaches no node reports that after a failed attempt, and not after a mere drop", async (t) => {
+  const f = start(t, { session: "s", reconnect: true });
+  await f.connect();
+  f.drop();
+  f.nextAttempt();
+  assert.equal(f.ws.history.unavailable, false);
+  f.drop();
+  f.nextAttempt();
+  assert.equal(f.ws.history.unavailable, true);
+  await f.connect();
+  assert.equal(f.ws.history.unavailable, false);
 });
 
 test("an inbox whose node is down reports that before it opens, and while it is open", async (t) => {

@@ -1297,6 +1297,7 @@ var ResumingWebSocket = class _ResumingWebSocket extends SocketBase {
     const mayBeRefusal = this.#outage && (code === 1006 || cause instanceof NoNodeError);
     this.#online = false;
     this.#standIn?.disconnected();
+    if (this.#persists && this.#outage && !this.#rejection) this.#history.update({ unavailable: true });
     this.#checkPatience(cause);
     if (mayBeRefusal) this.#probe?.handshakeFailed();
     else this.#probe?.reset();
@@ -1498,6 +1499,7 @@ var HistoryTracker = class {
     }
     if (type === "loss") this.#relayed = null;
     if (epochOf(cursor) === epochOf(this.cursor) && !isAfter(cursor, this.cursor)) return false;
+    if (epochOf(cursor) !== epochOf(this.cursor) && !this.cursor.endsWith("-0")) this.update({ lost: true });
     this.cursor = cursor;
     return hasContent(message) && !this.#relayed?.has(key);
   }

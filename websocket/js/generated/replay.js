@@ -176,64 +176,66 @@ this.OPEN)this.dispatchEvent(this.#event(content,message))}#event(content,messag
 tring"&&this.#binaryType==="blob")data=new Blob([data]);const fields={data,origin:this.#url.origin,lastEventId:isAppended(message)&&message.message_id||""};const event=messageEvent(
 message.type==="event"?"message":"sent",fields);return Object.assign(event,{cursor:message.stream_id??START})}#disconnected(cause){const code=cause instanceof CloseError?
 cause.code:0;if(code>=3e3&&code===this.#closing?.code)throw cause;if(this.#persists&&this.#history.unrecorded&&!this.#backlog)throw new LossError(cause.message);
-const mayBeRefusal=this.#outage&&(code===1006||cause instanceof NoNodeError);this.#online=false;this.#standIn?.disconnected();this.#checkPatience(cause);if(mayBeRefusal)
-this.#probe?.handshakeFailed();else this.#probe?.reset();for(const start of this.#successors.splice(0))start();this.#continueClosing()}#checkPatience(cause){const reachedSite=cause instanceof
-CloseError?cause.code===1012||cause.code===1013:cause instanceof NoNodeError&&!this.#backlog;const rejection=this.#rejection??(reachedSite?cause:null);this.#rejection=
-null;if(this.#backlog){if(cause instanceof NoNodeError&&!this.#connectedAt)throw cause;if(!rejection&&!this.#persists){throw new NoSessionError(`could not conne\
-ct (${cause.message}). If the site is up, ${NEEDS_REPLAY}`)}this.#startOver()}const now=Date.now();this.#outage??={since:now,last:now,attempts:0};const outage=this.#outage;
-outage.attempts=now-outage.last>SLEEP_MS?1:outage.attempts+1;outage.last=now;outage.rejectedSince=rejection?outage.rejectedSince??now:void 0;const expired=now-(outage.
-rejectedSince??now)>=PATIENCE_MS.rejections||now-outage.since>=PATIENCE_MS.failures;if(expired&&!this.#persists&&(this.#backlog||outage.attempts>=MIN_ATTEMPTS)){
-throw new Error(`gave up after ${Math.round((now-outage.since)/1e3)} s: ${(rejection??cause).message}`)}}get#persists(){return this.#reconnects&&!this.#closing}#startOver(){
-this.#backlog=[];this.#session.rewind()}#mayReopen(error){if(!(error instanceof CloseError))return error instanceof LossError||error instanceof GapError;const{code}=error;
-if(code===1e3)return!this.#history.unrecorded||Date.now()-this.#connectedAt>=HEALTHY_AFTER_MS;return code===CONNECTION_LOST||code<3e3&&code!==1008&&code!==1009}#reopen(){
-if(!this.#backlog&&Date.now()-this.#connectedAt>=HEALTHY_AFTER_MS)this.#shortConnections=0;this.#online=false;this.#standIn?.disconnected();this.#startOver();const limit=Math.
-min(DEFAULTS.minBackoffMs*2**this.#shortConnections++,SITE_OPTIONS.maxBackoffMs);this.#reopenTimer=setTimeout(this.#run,limit*(1-Math.random()/2))}#onUnload=({type})=>{
-this.#mayUnload=true;if(this.#online&&!this.#site.onlyClosing)this.#socket?.send(JSON.stringify({type:"leaving",message_id:type}))};#sendClose(){const{code=1e3,
-reason=""}=this.#closing??{};this.#socket?.close(code===1005?1e3:code,reason)}#leave(outcome){if(this.#ended)return;this.#sendClose();this.#end(outcome)}#fail(error){
-if(this.#ended)return;if(this.#persists&&this.#mayReopen(error))return this.#reopen();const fallsBack=this.#hasFallback&&this.#backlog&&error instanceof NoSessionError;
-if(fallsBack||this.#site.onlyClosing)return this.#end(error);if(!(error instanceof CloseError))return this.#end(this.#log(error));if(this.#backlog?.some(hasContent))
-this.#queueOpen(this.#backlog,"");this.#end({code:error.code,reason:error.reason,wasClean:true})}#end(outcome){this.#ended=true;clearTimeout(this.#reopenTimer);
-this.#session.close();_ResumingWebSocket.#closedOffline.delete(this);for(const start of this.#successors.splice(0))setTimeout(start,SUCCESSOR_MS.forwarding);for(const type of UNLOAD_EVENTS)
-globalThis.removeEventListener?.(type,this.#onUnload);this.#queueClose(outcome)}#queueClose(outcome){if(this.#closeQueued)return;this.#closeQueued=true;if(this.#live){
-queueTask(()=>{for(const id of this.#jobs.keys())this.#updateJobs({type:"job",job_id:id,gone:true})})}const closure="wasClean"in outcome?outcome:ABNORMAL_CLOSURE;
-if(!("wasClean"in outcome)){queueTask(()=>{this.#readyState=this.CLOSED;this.dispatchEvent(Object.assign(new Event("error"),{error:outcome,message:outcome.message}))})}
-queueTask(()=>{this.#readyState=this.CLOSED;this.#standIn?.stop();this.dispatchEvent(closeEvent(closure))})}#log(error){const lost=this.#unconfirmed.size>0?`; u\
-nconfirmed messages: ${this.#unconfirmed.size}`:"";console.error(`ResumingWebSocket to ${this.#url.origin}${this.#url.pathname} failed: ${error.message}${lost}`);
-return error}};var HistoryTracker=class{state={earlier:false,trimmed:false,unavailable:false,lost:false};cursor;unrecorded=false;#last;#onChange;#pageOptions;#until;#paging=Promise.
-resolve();#relayed=null;constructor({from,last},onChange,pageOptions){this.cursor=from??START;this.#last=last;this.#onChange=onChange;this.#pageOptions=pageOptions}get start(){
-return this.cursor===START?{last:this.#last}:{from:this.cursor}}begin(replaying){this.unrecorded=!replaying;if(!replaying)return;const{stream_id:start,oldest,earlier}=replaying;
-const skips=this.cursor!==START&&start!==void 0&&start!==this.cursor;if(skips)this.update({lost:true});if(this.#until===void 0)this.update({trimmed:Boolean(oldest),
-earlier:Boolean(earlier)});this.#until??=start??START;if(start&&epochOf(start)!==epochOf(this.cursor))this.cursor=start}advance(message){const{type,state,reason,
-stream_id:cursor=START}=message;if(state==="unrecorded"&&!this.unrecorded)this.#relayed=new Set;if(state==="replaying"||state==="unrecorded"){this.unrecorded=state===
-"unrecorded";this.update({unavailable:this.unrecorded})}if(reason==="transcript_lost")this.update({lost:true});if(type==="status")return false;const key=`${message.
-generation} ${message.message_id}`;if(this.unrecorded){if(this.#relayed&&this.#relayed.size<MAX_RELAYED)this.#relayed.add(key);return hasContent(message)}if(type===
-"loss")this.#relayed=null;if(epochOf(cursor)===epochOf(this.cursor)&&!isAfter(cursor,this.cursor))return false;this.cursor=cursor;return hasContent(message)&&!this.#relayed?.
-has(key)}earlier(count){const reading=this.#paging.then(()=>this.#readEarlier(count));this.#paging=reading.catch(()=>{});return reading}async#readEarlier(count){
-let found=[];let until=this.#until??START;const changes={earlier:this.state.earlier};while(changes.earlier&&found.length<count){const page=await readPage(this.#pageOptions(
-[`until=${until}`,`last=${count-found.length}`]));const{stream_id:start,epoch,oldest,earlier}=page.find(({state})=>state==="replaying")??{};if(epoch!==epochOf(until)||
-page.some(({reason})=>reason==="transcript_lost"))changes.lost=true;else if(!start)throw new Error("the node that has the session is too old to send a part of i\
-ts history");if(oldest)changes.trimmed=true;changes.earlier=Boolean(earlier)&&isAfter(until,start??until);found=[...page.filter(m=>hasContent(m)&&!isAfter(m.stream_id??
-START,until)),...found];until=start??until}if(this.state.earlier)this.#until=until;this.update(changes);return found}update(changes){const state={...this.state,
-...changes};if(JSON.stringify(state)===JSON.stringify(this.state))return;this.state=state;this.#onChange()}};async function readPage(options){const page=[];const atSite={
-[AT_SITE]:{expendable:false,onlyClosing:false,onData(){}}};const onRetry=cause=>{throw cause};const session=new Session({...options,...atSite,onRetry});await session.
-run(message=>{if(message.type==="error")throw closeOrLoss(message);if(message.state==="replay_complete")session.close();else page.push(message)});return page}var StandIn=class _StandIn{static#active=new Set;#opening;#openingLeft=OPENING.
-messages;#deliver;#library;#pingPattern=/$^/;#reconnecting=false;#respondedAt=Date.now();#pingAt=Date.now();#pingWasReal=false;#interval=STAND_IN_MS.firstInterval;#pongsOwed=0;#latePongs=0;#timer;static covers(name){
-return[..._StandIn.#active].some(standIn=>standIn.#library?.name===name)}constructor(handshake,deliver){this.#opening=handshake;this.#deliver=deliver;this.#identify()}stop(){
-_StandIn.#active.delete(this);clearTimeout(this.#timer);for(const type of[...WAKE_EVENTS,"resume"])globalThis.removeEventListener?.(type,this.#checkPing,true);this.#library=
-void 0;this.#openingLeft=0}nodeResponded(){if(!this.#reconnecting&&this.#away)this.#checkPing();this.#respondedAt=Date.now()}disconnected(){this.#reconnecting=true;
-this.#checkPing()}reconnected(){if(this.#reconnecting&&this.#library&&(this.#library.periodic||this.#pongsOwed>0))this.#deliverPing(this.#library);this.#reconnecting=
-false;this.#pingAt=Date.now()}absorbsReceived(data){this.#extendOpening("<",data);if(this.#library?.binary&&typeof data!=="string"&&data.length<OPENING.characters)
-data=btoa(String.fromCharCode(...data));if(!this.#library||typeof data!=="string")return false;if(data===this.#library.pong&&this.#latePongs>0){this.#latePongs--;
-return true}if(!this.#pingPattern.test(data))return false;this.#pongsOwed=this.#reconnecting?1:this.#pongsOwed+1;if(this.#reconnecting)return true;const gap=Date.
-now()-this.#pingAt;this.#interval=this.#pingWasReal?gap:Math.max(gap,this.#interval);this.#pingAt=Date.now();this.#pingWasReal=true;this.#checkPing();return false}absorbsSent(data){
-const known=this.#library!==void 0;this.#extendOpening(">",data);const{ping,pong}=this.#library??{};if(!known||!pong)return false;if(data===ping)return this.#absorbsPing(
-pong);if(data!==pong)return false;if(this.#pongsOwed===0)return true;this.#pongsOwed--;return false}get#away(){return this.#reconnecting||Date.now()-this.#respondedAt>=
-SILENCE_MS.away}#absorbsPing(pong){if(this.#away){queueTask(()=>this.#deliver(pong));return true}const sentAt=Date.now();setTimeout(()=>{if(this.#respondedAt>=sentAt)
-return;this.#latePongs++;this.#deliver(pong)},STAND_IN_MS.pong);return false}#checkPing=()=>{if(!this.#library?.periodic)return;const now=Date.now();const dueAt=this.#pingAt+
-this.#interval;const overdueAt=this.#respondedAt<dueAt+STAND_IN_MS.jitter?dueAt+STAND_IN_MS.ping:Number.POSITIVE_INFINITY;const wait=this.#reconnecting?0:Math.min(
-overdueAt,this.#respondedAt+SILENCE_MS.away)-now;clearTimeout(this.#timer);this.#timer=setTimeout(this.#checkPing,wait>0?wait:STAND_IN_MS.ping);if(this.#away){this.#pingAt=
-now;this.#pingWasReal=false}if(wait<=0)this.#deliverPing(this.#library)};#deliverPing({ping,binary}){this.#deliver(binary?rawMessage({$binary:ping}):ping)}#extendOpening(direction,data){
-if(this.#library||this.#openingLeft===0)return;this.#openingLeft--;this.#opening+=`
+const mayBeRefusal=this.#outage&&(code===1006||cause instanceof NoNodeError);this.#online=false;this.#standIn?.disconnected();if(this.#persists&&this.#outage&&!this.#rejection)
+this.#history.update({unavailable:true});this.#checkPatience(cause);if(mayBeRefusal)this.#probe?.handshakeFailed();else this.#probe?.reset();for(const start of this.#successors.
+splice(0))start();this.#continueClosing()}#checkPatience(cause){const reachedSite=cause instanceof CloseError?cause.code===1012||cause.code===1013:cause instanceof
+NoNodeError&&!this.#backlog;const rejection=this.#rejection??(reachedSite?cause:null);this.#rejection=null;if(this.#backlog){if(cause instanceof NoNodeError&&!this.#connectedAt)
+throw cause;if(!rejection&&!this.#persists){throw new NoSessionError(`could not connect (${cause.message}). If the site is up, ${NEEDS_REPLAY}`)}this.#startOver()}
+const now=Date.now();this.#outage??={since:now,last:now,attempts:0};const outage=this.#outage;outage.attempts=now-outage.last>SLEEP_MS?1:outage.attempts+1;outage.
+last=now;outage.rejectedSince=rejection?outage.rejectedSince??now:void 0;const expired=now-(outage.rejectedSince??now)>=PATIENCE_MS.rejections||now-outage.since>=
+PATIENCE_MS.failures;if(expired&&!this.#persists&&(this.#backlog||outage.attempts>=MIN_ATTEMPTS)){throw new Error(`gave up after ${Math.round((now-outage.since)/
+1e3)} s: ${(rejection??cause).message}`)}}get#persists(){return this.#reconnects&&!this.#closing}#startOver(){this.#backlog=[];this.#session.rewind()}#mayReopen(error){
+if(!(error instanceof CloseError))return error instanceof LossError||error instanceof GapError;const{code}=error;if(code===1e3)return!this.#history.unrecorded||
+Date.now()-this.#connectedAt>=HEALTHY_AFTER_MS;return code===CONNECTION_LOST||code<3e3&&code!==1008&&code!==1009}#reopen(){if(!this.#backlog&&Date.now()-this.#connectedAt>=
+HEALTHY_AFTER_MS)this.#shortConnections=0;this.#online=false;this.#standIn?.disconnected();this.#startOver();const limit=Math.min(DEFAULTS.minBackoffMs*2**this.#shortConnections++,
+SITE_OPTIONS.maxBackoffMs);this.#reopenTimer=setTimeout(this.#run,limit*(1-Math.random()/2))}#onUnload=({type})=>{this.#mayUnload=true;if(this.#online&&!this.#site.
+onlyClosing)this.#socket?.send(JSON.stringify({type:"leaving",message_id:type}))};#sendClose(){const{code=1e3,reason=""}=this.#closing??{};this.#socket?.close(code===
+1005?1e3:code,reason)}#leave(outcome){if(this.#ended)return;this.#sendClose();this.#end(outcome)}#fail(error){if(this.#ended)return;if(this.#persists&&this.#mayReopen(
+error))return this.#reopen();const fallsBack=this.#hasFallback&&this.#backlog&&error instanceof NoSessionError;if(fallsBack||this.#site.onlyClosing)return this.#end(
+error);if(!(error instanceof CloseError))return this.#end(this.#log(error));if(this.#backlog?.some(hasContent))this.#queueOpen(this.#backlog,"");this.#end({code:error.
+code,reason:error.reason,wasClean:true})}#end(outcome){this.#ended=true;clearTimeout(this.#reopenTimer);this.#session.close();_ResumingWebSocket.#closedOffline.
+delete(this);for(const start of this.#successors.splice(0))setTimeout(start,SUCCESSOR_MS.forwarding);for(const type of UNLOAD_EVENTS)globalThis.removeEventListener?.(
+type,this.#onUnload);this.#queueClose(outcome)}#queueClose(outcome){if(this.#closeQueued)return;this.#closeQueued=true;if(this.#live){queueTask(()=>{for(const id of this.#jobs.
+keys())this.#updateJobs({type:"job",job_id:id,gone:true})})}const closure="wasClean"in outcome?outcome:ABNORMAL_CLOSURE;if(!("wasClean"in outcome)){queueTask(()=>{
+this.#readyState=this.CLOSED;this.dispatchEvent(Object.assign(new Event("error"),{error:outcome,message:outcome.message}))})}queueTask(()=>{this.#readyState=this.
+CLOSED;this.#standIn?.stop();this.dispatchEvent(closeEvent(closure))})}#log(error){const lost=this.#unconfirmed.size>0?`; unconfirmed messages: ${this.#unconfirmed.
+size}`:"";console.error(`ResumingWebSocket to ${this.#url.origin}${this.#url.pathname} failed: ${error.message}${lost}`);return error}};var HistoryTracker=class{state={
+earlier:false,trimmed:false,unavailable:false,lost:false};cursor;unrecorded=false;#last;#onChange;#pageOptions;#until;#paging=Promise.resolve();#relayed=null;constructor({
+from,last},onChange,pageOptions){this.cursor=from??START;this.#last=last;this.#onChange=onChange;this.#pageOptions=pageOptions}get start(){return this.cursor===
+START?{last:this.#last}:{from:this.cursor}}begin(replaying){this.unrecorded=!replaying;if(!replaying)return;const{stream_id:start,oldest,earlier}=replaying;const skips=this.
+cursor!==START&&start!==void 0&&start!==this.cursor;if(skips)this.update({lost:true});if(this.#until===void 0)this.update({trimmed:Boolean(oldest),earlier:Boolean(
+earlier)});this.#until??=start??START;if(start&&epochOf(start)!==epochOf(this.cursor))this.cursor=start}advance(message){const{type,state,reason,stream_id:cursor=START}=message;
+if(state==="unrecorded"&&!this.unrecorded)this.#relayed=new Set;if(state==="replaying"||state==="unrecorded"){this.unrecorded=state==="unrecorded";this.update({
+unavailable:this.unrecorded})}if(reason==="transcript_lost")this.update({lost:true});if(type==="status")return false;const key=`${message.generation} ${message.
+message_id}`;if(this.unrecorded){if(this.#relayed&&this.#relayed.size<MAX_RELAYED)this.#relayed.add(key);return hasContent(message)}if(type==="loss")this.#relayed=
+null;if(epochOf(cursor)===epochOf(this.cursor)&&!isAfter(cursor,this.cursor))return false;if(epochOf(cursor)!==epochOf(this.cursor)&&!this.cursor.endsWith("-0"))
+this.update({lost:true});this.cursor=cursor;return hasContent(message)&&!this.#relayed?.has(key)}earlier(count){const reading=this.#paging.then(()=>this.#readEarlier(
+count));this.#paging=reading.catch(()=>{});return reading}async#readEarlier(count){let found=[];let until=this.#until??START;const changes={earlier:this.state.earlier};
+while(changes.earlier&&found.length<count){const page=await readPage(this.#pageOptions([`until=${until}`,`last=${count-found.length}`]));const{stream_id:start,epoch,
+oldest,earlier}=page.find(({state})=>state==="replaying")??{};if(epoch!==epochOf(until)||page.some(({reason})=>reason==="transcript_lost"))changes.lost=true;else if(!start)
+throw new Error("the node that has the session is too old to send a part of its history");if(oldest)changes.trimmed=true;changes.earlier=Boolean(earlier)&&isAfter(
+until,start??until);found=[...page.filter(m=>hasContent(m)&&!isAfter(m.stream_id??START,until)),...found];until=start??until}if(this.state.earlier)this.#until=until;
+this.update(changes);return found}update(changes){const state={...this.state,...changes};if(JSON.stringify(state)===JSON.stringify(this.state))return;this.state=
+state;this.#onChange()}};async function readPage(options){const page=[];const atSite={[AT_SITE]:{expendable:false,onlyClosing:false,onData(){}}};const onRetry=cause=>{
+throw cause};const session=new Session({...options,...atSite,onRetry});await session.run(message=>{if(message.type==="error")throw closeOrLoss(message);if(message.
+state==="replay_complete")session.close();else page.push(message)});return page}var StandIn=class _StandIn{static#active=new Set;#opening;#openingLeft=OPENING.messages;#deliver;#library;#pingPattern=/$^/;#reconnecting=false;#respondedAt=Date.
+now();#pingAt=Date.now();#pingWasReal=false;#interval=STAND_IN_MS.firstInterval;#pongsOwed=0;#latePongs=0;#timer;static covers(name){return[..._StandIn.#active].
+some(standIn=>standIn.#library?.name===name)}constructor(handshake,deliver){this.#opening=handshake;this.#deliver=deliver;this.#identify()}stop(){_StandIn.#active.
+delete(this);clearTimeout(this.#timer);for(const type of[...WAKE_EVENTS,"resume"])globalThis.removeEventListener?.(type,this.#checkPing,true);this.#library=void 0;
+this.#openingLeft=0}nodeResponded(){if(!this.#reconnecting&&this.#away)this.#checkPing();this.#respondedAt=Date.now()}disconnected(){this.#reconnecting=true;this.#checkPing()}reconnected(){
+if(this.#reconnecting&&this.#library&&(this.#library.periodic||this.#pongsOwed>0))this.#deliverPing(this.#library);this.#reconnecting=false;this.#pingAt=Date.now()}absorbsReceived(data){
+this.#extendOpening("<",data);if(this.#library?.binary&&typeof data!=="string"&&data.length<OPENING.characters)data=btoa(String.fromCharCode(...data));if(!this.#library||
+typeof data!=="string")return false;if(data===this.#library.pong&&this.#latePongs>0){this.#latePongs--;return true}if(!this.#pingPattern.test(data))return false;
+this.#pongsOwed=this.#reconnecting?1:this.#pongsOwed+1;if(this.#reconnecting)return true;const gap=Date.now()-this.#pingAt;this.#interval=this.#pingWasReal?gap:
+Math.max(gap,this.#interval);this.#pingAt=Date.now();this.#pingWasReal=true;this.#checkPing();return false}absorbsSent(data){const known=this.#library!==void 0;
+this.#extendOpening(">",data);const{ping,pong}=this.#library??{};if(!known||!pong)return false;if(data===ping)return this.#absorbsPing(pong);if(data!==pong)return false;
+if(this.#pongsOwed===0)return true;this.#pongsOwed--;return false}get#away(){return this.#reconnecting||Date.now()-this.#respondedAt>=SILENCE_MS.away}#absorbsPing(pong){
+if(this.#away){queueTask(()=>this.#deliver(pong));return true}const sentAt=Date.now();setTimeout(()=>{if(this.#respondedAt>=sentAt)return;this.#latePongs++;this.#deliver(
+pong)},STAND_IN_MS.pong);return false}#checkPing=()=>{if(!this.#library?.periodic)return;const now=Date.now();const dueAt=this.#pingAt+this.#interval;const overdueAt=this.#respondedAt<
+dueAt+STAND_IN_MS.jitter?dueAt+STAND_IN_MS.ping:Number.POSITIVE_INFINITY;const wait=this.#reconnecting?0:Math.min(overdueAt,this.#respondedAt+SILENCE_MS.away)-now;
+clearTimeout(this.#timer);this.#timer=setTimeout(this.#checkPing,wait>0?wait:STAND_IN_MS.ping);if(this.#away){this.#pingAt=now;this.#pingWasReal=false}if(wait<=
+0)this.#deliverPing(this.#library)};#deliverPing({ping,binary}){this.#deliver(binary?rawMessage({$binary:ping}):ping)}#extendOpening(direction,data){if(this.#library||
+this.#openingLeft===0)return;this.#openingLeft--;this.#opening+=`
 ${direction}${typeof data==="string"?data.slice(0,OPENING.characters).replaceAll("\n"," "):""}`;this.#identify()}#identify(){this.#library=HEARTBEATS.find(({opening})=>new RegExp(
 opening).test(this.#opening));if(!this.#library)return;this.#pingPattern=new RegExp(this.#library.pingPattern);_StandIn.#active.add(this);for(const type of[...WAKE_EVENTS,
 "resume"])globalThis.addEventListener?.(type,this.#checkPing,true);this.#checkPing()}};var RefusalProbe=class{#url;#state={};constructor(url){this.#url=new URL(
