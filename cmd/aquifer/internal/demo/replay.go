@@ -29,7 +29,8 @@ const replayRoute = `routes:
 
 const replayIntro = `Open http://%s/
 The page streams one answer through fetch and through a WebSocket, each with and without Aquifer's script.
-Cut the network while they stream. Then run the slow tool, close the tab, and open it again. Press Ctrl-C to stop.
+Cut the network or reload the page while they stream. Then run the slow tool, close the tab, and open it again.
+Press Ctrl-C to stop.
 `
 
 const replayAnswer = `An aquifer is a layer of rock, gravel or sand that holds water in its pores and cracks. Rain soaks into the ground,
@@ -101,6 +102,7 @@ func answerFetch(w http.ResponseWriter, r *http.Request) {
 }
 
 // answerSocket is a plain WebSocket backend. It responds to the first message word by word, and then closes.
+// Its last message is [DONE], because a page that replays the session later does not get the close.
 func answerSocket(w http.ResponseWriter, r *http.Request) {
 	conn, err := websocket.Accept(w, r, nil)
 	if err != nil {
@@ -116,5 +118,6 @@ func answerSocket(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	_ = conn.Close(websocket.StatusNormalClosure, "") // fails only if the client has left
+	_ = conn.Write(ctx, websocket.MessageText, []byte("[DONE]")) // both fail only if the client has left
+	_ = conn.Close(websocket.StatusNormalClosure, "")
 }
