@@ -5,6 +5,7 @@ import hashlib
 import json
 import os
 import random
+import re
 import secrets
 import sys
 import threading
@@ -13,7 +14,6 @@ import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from contextlib import suppress
-from http.cookies import SimpleCookie
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
@@ -27,20 +27,19 @@ TOOL_URL = os.environ.get("TOOL_URL", f"http://127.0.0.1:{TOOL_PORT}")  # where 
 SEARCH_SECONDS = float(os.environ.get("SEARCH_SECONDS", "3"))
 WORD_SECONDS = float(os.environ.get("WORD_SECONDS", "0.25"))
 SEARCHES = 30
-MAX_BODY = 2 << 10  # a question must fit into the answer's URL
+MAX_QUESTION = 500  # characters; a question must fit into the answer's URL
+MAX_BODY = 1 << 20
 
 
-def post(path: str, body: object) -> Any:
+def post(path: str, body: object) -> dict[str, Any]:
     headers = {"Authorization": "Bearer " + TOKEN} if TOKEN else {}
     request = urllib.request.Request(NODE + path, json.dumps(body).encode(), headers)
     with urllib.request.urlopen(request, timeout=10) as response:
-        return json.load(response)
+        return dict(json.load(response))
 
 
 def ask(user: str, chat: str, question_id: str, text: str) -> bool:
-    """Shows the question in the chat, and submits its searches and its answer. Both steps are safe to repeat."""
-    session = urlencode({"route": "chat", "user_id": user, "session_id": chat})
-    post("/websocket/messages?" + session, {"message_id": question_id, "payload": {"question": text}})
+    """Submits the searches and the answer, and then shows the question in the chat. Both steps are safe to repeat."""
 
     def job(name: str, path: str, **fields: object) -> dict[str, object]:
         key = f"{question_id}:{name}"
@@ -57,7 +56,10 @@ def ask(user: str, chat: str, question_id: str, text: str) -> bool:
     outcome = post("/jobs/batch", {"jobs": [*searches, answer]})["results"][-1]  # rejected if a search was
     if outcome["http_status"] >= 300:
         print("question not accepted:", outcome, file=sys.stderr)
-    return outcome["http_status"] < 300
+        return False
+    session = urlencode({"route": "chat", "user_id": user, "session_id": chat})
+    post("/websocket/messages?" + session, {"message_id": question_id, "payload": {"question": text}})
+    return True
 
 
 def search(source: str, question: str) -> str:
@@ -94,34 +96,40 @@ class Site(Handler):
 
     def user(self) -> str:
         """Each browser is one user here. Put your own login in its place."""
-        cookie = SimpleCookie(self.headers.get("Cookie", "")).get("chat_login")
-        return hashlib.sha256(cookie.value.encode()).hexdigest()[:32] if cookie else ""
+        # SimpleCookie would give up at another program's cookie, such as "prefs=hello world".
+        cookie = re.search(r"(?:^|;\s*)chat_login=([^;]+)", self.headers.get("Cookie", ""))
+        return hashlib.sha256(cookie[1].encode()).hexdigest()[:32] if cookie else ""
 
     def do_GET(self) -> None:
         if self.path == "/me":
             self.respond(200 if self.user() else 401, json.dumps({"id": self.user()}).encode(), "application/json")
-        elif self.path == "/":
+        elif urlsplit(self.path).path == "/":
             cookie = "" if self.user() else f"chat_login={secrets.token_hex()}; Max-Age=2592000; HttpOnly; SameSite=Lax"
             self.respond(200, Path(__file__).with_name("index.html").read_bytes(), "text/html", cookie)
         else:
             self.respond(404)
 
     def do_POST(self) -> None:
-        self.respond(self.receive() if self.path == "/ask" else 404)
+        status, problem = self.receive() if self.path == "/ask" else (404, "")
+        self.respond(status, problem.encode())
 
-    def receive(self) -> int:
+    def receive(self) -> tuple[int, str]:
+        """Returns a status, and what the user must change if a second try would not help."""
+        body = self.body()
         if not self.user():
-            return 401
+            return 401, "You are logged out. Reload the page."
         try:
-            form = json.loads(self.body())
-            accepted = ask(self.user(), str(form["chat"]), str(form["id"]), str(form["text"]))
-        except (ValueError, KeyError, TypeError):
-            return 400
+            form = json.loads(body)
+            text = str(form["text"]).strip()
+            if not 0 < len(text) <= MAX_QUESTION:
+                return 400, f"A question must have 1 to {MAX_QUESTION} characters, but this one has {len(text)}."
+            return 202 if ask(self.user(), str(form["chat"]), str(form["id"]), text) else 503, ""
+        except ValueError, KeyError, TypeError:
+            return 400, "The question is too long or malformed."
         except OSError as error:
-            refused = isinstance(error, urllib.error.HTTPError)
-            print("question not accepted:", error, error.read().decode() if refused else "", file=sys.stderr)
-            return 400 if refused and error.code in (400, 413) else 503
-        return 202 if accepted else 503
+            details = error.read().decode() if isinstance(error, urllib.error.HTTPError) else ""
+            print("question not accepted:", error, details, file=sys.stderr)
+            return 503, ""
 
 
 class Tools(Handler):

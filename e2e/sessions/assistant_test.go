@@ -90,7 +90,7 @@ func TestAssistantsStopEndsAllCalls(t *testing.T) {
 			a.tools.await(t, "an open call", func() bool { return !a.tools.idle() })
 
 			pressed := time.Now()
-			evaluate(t, abroad, `document.querySelector("#messages button").click(); ""`)
+			evaluate(t, abroad, `document.querySelector("#live button").click(); ""`)
 			history = append(history, question, "Stopped.")
 			awaitChat(t, abroad, history...)
 			<-time.After(2 * time.Second) // in which a later stage would start
