@@ -55,7 +55,8 @@ export function view({ selector, session, end, records, missing, error }, { para
   const back = [link(href("websockets"), "All sessions"),
     user && [" · ", link(href("user", { user_id: user }), `User ${visible(user)}`)]];
   if (error) {
-    const hint = error.status === 404 && selector.session_id && !selector.route && "A chat at a site needs its user and route. ";
+    const hint = error.status === 404 && selector.session_id && !selector.route &&
+      "A chat at a site needs its user and route. ";
     return empty("No transcript to show", [`The node responded: ${error.message}. `, hint, back]);
   }
   // A node of v0.13.0 sends neither previous nor last.
@@ -89,8 +90,8 @@ async function confirmDelete(selector) {
   const { session } = await readPage({ ...selector, limit: 1 });
   openDialog({
     title: "Delete this transcript?",
-    text: "All regions delete its messages for good. A connected client or an unfinished job starts a new transcript, " +
-      "and jobs keep their own results.",
+    text: "All regions delete its messages for good. A connected client or an unfinished job starts a new " +
+      "transcript, and jobs keep their own results.",
     fields: facts([["Session", sessionName(session)], ["Messages", count(session.records)]]),
     submit: "Delete the transcript",
     danger: true,
@@ -116,12 +117,14 @@ function content({ payload, payload_base64: base64, message_id: id, caused_by: c
   const rest = text?.length - maxPayloadCharacters;
   return [
     text && h("code", { class: "payload" }, visible(text.slice(0, maxPayloadCharacters))),
-    note(visible([rest > 0 && `${plural(rest, "more character")} in the download`, id, cause && `caused by ${cause}`].filter(Boolean).join(" · "))),
+    note(visible([rest > 0 && `${plural(rest, "more character")} in the download`,
+      id, cause && `caused by ${cause}`].filter(Boolean).join(" · "))),
   ];
 }
 
 const columns = [
-  { label: "Number", kind: "short", cell: (r) => h("span", { title: `Cursor ${r.cursor}` }, code(r.number ?? "–"), !isUnusual(r) && note(`from ${sender(r)}`)) },
+  { label: "Number", kind: "short", cell: (r) => h("span", { title: `Cursor ${r.cursor}` },
+    code(r.number ?? "–"), !isUnusual(r) && note(`from ${sender(r)}`)) },
   { label: "Time", kind: "short", cell: (r) => h("span", { title: time(r.recorded_at) }, note(timeOfDay(r.recorded_at))) },
   { label: "Type", kind: "short", cell: (r) => h("span", { class: isUnusual(r) && "unusual" }, badge(visible(r.type), usualTypes.get(r.type) ?? "warn")) },
   { label: "Message", kind: "wide", cell: content },

@@ -8,8 +8,10 @@ import { count, plural, visible } from "../format.js";
 
 // A node lists the batches and files of its own region only.
 const lists = [
-  { label: "Jobs and calls", path: "jobs", parameters: { scope: "fleet", limit: 200 }, ids: (p) => p.jobs.map((j) => j.job_id) },
-  { label: "Sessions", path: "websocket/sessions", parameters: { limit: 200 }, ids: (p) => p.sessions.map((s) => s.key) },
+  { label: "Jobs and calls", path: "jobs", parameters: { scope: "fleet", limit: 200 },
+    ids: (p) => p.jobs.map((j) => j.job_id) },
+  { label: "Sessions", path: "websocket/sessions", parameters: { limit: 200 },
+    ids: (p) => p.sessions.map((s) => s.key) },
   { label: "Batches in this region", path: "batches", parameters: { limit: 100 }, ids: (p) => p.data.map((b) => b.id) },
   { label: "Files in this region", path: "files", ids: (p) => p.data.map((f) => f.id) },
 ];
@@ -18,8 +20,9 @@ export async function confirmDelete(id) {
   const counts = h("div", { role: "status" });
   const dialog = openDialog({
     title: `Delete the user ${visible(id)}?`,
-    text: "All regions cancel this user's jobs and batches, drop the pending webhooks, and delete the jobs, results, idempotency keys, " +
-      "files, batches and sessions for good. The usage stays in the totals without the name, and shared jobs stay.",
+    text: "All regions cancel this user's jobs and batches, drop the pending webhooks, and delete the jobs, " +
+      "results, idempotency keys, files, batches and sessions for good. The usage stays in the totals without the " +
+      "name, and shared jobs stay.",
     fields: [counts, field("Host, if several hosts of a site have this user ID", { name: "host" })],
     submit: "Delete the user",
     danger: true,
@@ -56,10 +59,13 @@ const unreached = ({ skipped_nodes: skipped = [], unreachable = [], incomplete =
   skipped.map((node) => node.node_id).concat(unreachable, incomplete);
 
 function describeDeletion({ removed, skipped_nodes: skipped = [], operation_id: operation, may_still_run: mayRun }) {
-  const summary = `Deleted ${plural(removed.jobs, "job")}, ${plural(removed.sessions, "session")}, ${plural(removed.files, "file")} and ` +
-    `${count(removed.batches)} ${removed.batches === 1 ? "batch" : "batches"}, and dropped ${plural(removed.webhooks, "webhook")}.`;
+  const summary = `Deleted ${plural(removed.jobs, "job")}, ${plural(removed.sessions, "session")}, ` +
+    `${plural(removed.files, "file")} and ${count(removed.batches)} ${removed.batches === 1 ? "batch" : "batches"}, ` +
+    `and dropped ${plural(removed.webhooks, "webhook")}.`;
   const problems = skipped.map((n) => `it has not finished at ${n.node_id} (${n.error})`);
   if (mayRun) problems.push("the user's jobs may still run there");
-  if (skipped.length > 0) problems.push(operation ? "the deletion is stored for their return" : "repeat the deletion later");
+  if (skipped.length > 0) {
+    problems.push(operation ? "the deletion is stored for their return" : "repeat the deletion later");
+  }
   return { summary, warnings: problems.map((text) => ({ text })) };
 }
