@@ -179,6 +179,7 @@ func (w *limitWiring) addKnownHosts(ctx context.Context) error {
 // addTotals divides the limits that are totals among the members and the regions, and lends the idle shares.
 func (w *limitWiring) addTotals() {
 	d := &targets.Divider{Service: w.jobs.targets, SelfID: w.cfg.memberID(), Members: w.peers.otherMembers()}
+	d.Service.NodeID, d.Service.Region = d.SelfID, w.cfg.Regions.Self
 	d.Joining = func() bool {
 		wait := w.peers.state.Wait()
 		return wait == fleetstate.ForFirstExchange || wait == fleetstate.ForMembers

@@ -60,7 +60,7 @@ func printUnusedSizes(b *strings.Builder, routes []client.Route) {
 func unhealthyFirst(backends []client.RouteBackend) []client.RouteBackend {
 	var unhealthy, healthy []client.RouteBackend
 	for _, b := range backends {
-		if b.Health == "healthy" && !b.Paused {
+		if b.Health == "healthy" && !b.Paused && b.RecentFailures == 0 {
 			healthy = append(healthy, b)
 		} else {
 			unhealthy = append(unhealthy, b)
@@ -71,6 +71,8 @@ func unhealthyFirst(backends []client.RouteBackend) []client.RouteBackend {
 
 func formatBackendHealth(b client.RouteBackend) string {
 	switch {
+	case !b.Paused && b.Health == "healthy" && b.RecentFailures > 0:
+		return fmt.Sprintf("last %d failed", b.RecentFailures)
 	case !b.Paused:
 		return printable(strings.ReplaceAll(b.Health, "_", " "))
 	case b.Load != nil && b.Load.InFlight > 0:
@@ -92,8 +94,8 @@ func formatBackendLoad(l *client.BackendLoad) string {
 		return "-\t-\t-"
 	}
 	inFlight := fmt.Sprint(l.InFlight)
-	if l.MaxConcurrent > 0 {
-		inFlight += fmt.Sprintf(" of %d", l.MaxConcurrent)
+	if limit := cmp.Or(l.TotalConcurrent, l.MaxConcurrent); limit > 0 {
+		inFlight += fmt.Sprintf(" of %d", limit)
 	}
 	return fmt.Sprintf("%s\t%d\t%.0f%%", inFlight, l.Calls, 100*l.Share)
 }

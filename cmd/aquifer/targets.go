@@ -104,12 +104,46 @@ func printTargets(out io.Writer, targets []client.Target) error {
 	for _, t := range targets {
 		rate, source := formatLimit(t)
 		_, _ = fmt.Fprintf(w, "%s\t%s\t%d\t%d of %.0f\t%s\t%s\t%s\n", printable(t.Host), printable(t.Status()), t.Backlog,
-			t.InFlight, t.MaxConcurrent.Effective, rate, source, formatDrain(t.DrainMS, t.Bottleneck))
+			t.InFlight, cmp.Or(totalOf(t, "max_concurrent"), t.MaxConcurrent.Effective), rate, source,
+			formatDrain(t.DrainMS, t.Bottleneck))
 	}
+	printDivisions(w, targets)
 	if i := slices.IndexFunc(targets, waitsLongAtDefaults); i >= 0 {
 		fmt.Fprintf(w, "\nA default limit delays these jobs. %s\n", paceAdvice(targets[i].Host))
 	}
 	return w.Flush()
+}
+
+// printDivisions prints the limits that several nodes divide, or that an operator has set for some of several nodes.
+func printDivisions(w io.Writer, targets []client.Target) {
+	for _, t := range targets {
+		heading := "\n" + printable(t.Host) + "\n"
+		for _, l := range t.Limits {
+			isSet := l.Origin == "override" || l.Origin == "file"
+			if len(l.Division) == 0 || (l.Scope == client.ScopeNode && !isSet) {
+				continue
+			}
+			fmt.Fprintf(w, "%s  %s\n", heading, printable(l.Summary))
+			heading = ""
+			for _, line := range l.Division {
+				fmt.Fprintf(w, "    %s\n", printable(line))
+			}
+		}
+	}
+}
+
+// totalOf returns the sum of a target's totals with a name. It returns 0 if a node has a limit of its own.
+func totalOf(t client.Target, name string) (sum float64) {
+	for _, l := range t.Limits {
+		switch {
+		case l.Name != name, l.Origin == "job_default":
+		case l.Scope == client.ScopeNode:
+			return 0
+		default:
+			sum += l.Total
+		}
+	}
+	return sum
 }
 
 // waitsLongAtDefaults reports whether a default limit makes a target's backlog last for more than ten minutes.
@@ -151,8 +185,8 @@ func formatLimit(t client.Target) (rate, source string) {
 		if t.RPS.Effective >= unlimitedRPS {
 			return "-", "-"
 		}
-		if b.RPS == 0 && t.RPS.Source == "configured" { // an idle node shows only its share of an override
-			b.RPS = o.RPS
+		if b.RPS == 0 && t.RPS.Source == "configured" { // an idle node shows only its share
+			b.RPS = cmp.Or(totalOf(t, "rps"), o.RPS)
 		}
 		return formatRate(cmp.Or(b.RPS, t.RPS.Effective)), "rps (" + formatSource(t.RPS, o.RPS > 0, o.Until) + ")"
 	case "max_concurrent":
@@ -210,8 +244,9 @@ func (*targetsListCommand) examples() string {
   aquifer targets --fleet
   aquifer targets --json | jq -r 'select(.backlog > 0) | .host'
 
-The table adds up the nodes of the region: their backlogs, and the limits of those that have one.
-RATE and LIMITED BY show the limit that delays the waiting jobs, and DRAIN the time until the last starts.
+The table adds up the nodes of the region. LIMITED BY is the limit that delays their waiting jobs,
+RATE their part of it, and DRAIN the time until the last job starts. Below the table is each limit
+that you have set for several nodes, with its total and the part that each node holds now.
 A target appears with its first job or call, and stays for at least an hour after its last.
 
 Try next: aquifer targets limit HOST --rps 300/min

@@ -113,7 +113,7 @@ func TestACostBudgetSetsThePaceAndTheTimeToDrain(t *testing.T) {
 	n := startNode(t)
 	n.submit(100, client.Submission{UserID: "ada", URL: "http://llm.example.com/"})
 	p := openConsole(n, "")
-	p.inspect("cost-budget", "#/targets", "cost budget", "cost 2/min", "ceiling 20/s")
+	p.inspect("cost-budget", "#/targets", "cost budget", "cost 2/min", "20/s, from the YAML file")
 	p.waitFor(`/^4\d min/.test(document.querySelector('td[data-label="Time to drain"]').innerText)`)
 }
 

@@ -56,7 +56,7 @@ func TestARouteShowsItsLearnedLimit(t *testing.T) {
 		calls.Go(func() { n.complete(t.Context()) })
 	}
 	p.inspect("routes", "#/routes", "at 50/min", "quota of requests")
-	p.inspect("learned-limit", "#/targets", "50/min", "quota of requests", "ceiling 20/s")
+	p.inspect("learned-limit", "#/targets", "50/min", "quota of requests", "20/s, from the YAML file")
 	p.waitFor(`/^[1-4] min/.test(document.querySelector('td[data-label="Time to drain"]').innerText)`)
 	p.inspect("waiting-calls", "#/jobs", "waiting", "quota")
 }

@@ -49,6 +49,8 @@ type PoolMember struct {
 	DeclaredMaxConcurrent int `json:"declared_max_concurrent,omitzero"`
 	// Auto explains MaxConcurrent if the node finds the limit itself.
 	Auto string `json:"auto,omitzero"`
+	// RecentFailures counts the latest requests if three or more in a row got a 5xx or no response, for five minutes.
+	RecentFailures int `json:"recent_failures,omitzero"`
 }
 
 // PoolsByID holds the pools in a health report.

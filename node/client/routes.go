@@ -41,6 +41,8 @@ type RouteBackend struct {
 	// Quotas holds the limits that the backend has reported for the API keys and models in Route.Keys.
 	Quotas []BackendQuota `json:"quotas"`
 	Load   *BackendLoad   `json:"load,omitzero"` // nil in the view of one user
+	// RecentFailures is as in PoolMember, and 0 in the view of one user.
+	RecentFailures int `json:"recent_failures,omitzero"`
 
 	PromptCache *PromptCache `json:"prompt_cache,omitzero"`
 }
@@ -69,6 +71,8 @@ type BackendQuota struct {
 type BackendLoad struct {
 	InFlight      int `json:"in_flight"`
 	MaxConcurrent int `json:"max_concurrent,omitzero"` // the current limit on InFlight, or 0 for none
+	// TotalConcurrent is the backend's fixed limit for all nodes together, or 0.
+	TotalConcurrent int `json:"total_concurrent,omitzero"`
 	// Calls counts the responses with a status below 400. Share is their fraction of those of all backends, from 0 to 1.
 	Calls int64   `json:"calls"`
 	Share float64 `json:"share"`

@@ -21,6 +21,8 @@ type Target struct {
 	// Bottleneck is zero unless jobs wait. DrainMS is the time until the last of them starts, and a lower bound while Bottleneck.RPS is 0.
 	Bottleneck Bottleneck `json:"bottleneck,omitzero"`
 	DrainMS    int64      `json:"drain_ms,omitzero"`
+	// Limits has the totals behind RPS and MaxConcurrent. Only TargetsIn with a scope sets it.
+	Limits []LimitTotal `json:"limits,omitzero"`
 	// Other holds the remaining fields, which the OpenAPI document describes.
 	Other map[string]any `json:",embed"`
 }
@@ -35,6 +37,19 @@ type Limit struct {
 	Stale      bool     `json:"stale,omitzero"`   // the header is so old that the limit is rising again
 	Reason     string   `json:"reason,omitzero"`  // the measurement behind max_concurrent: auto
 	Default    bool     `json:"default,omitzero"` // the limit has its built-in value and no override
+}
+
+// LimitTotal is a limit, with its origin and its present division among nodes.
+type LimitTotal struct {
+	Name   string  `json:"name"` // rps or max_concurrent
+	Total  float64 `json:"total"`
+	Origin string  `json:"origin"` // default, job_default, file, override, backends, header or learned
+	Scope  string  `json:"scope"`  // node, region or fleet: the nodes that have Total together
+	// Summary states the limit in words, and Division says who holds how much of it.
+	Summary  string   `json:"summary"`
+	Division []string `json:"division,omitzero"`
+	// Other holds the remaining fields, which the OpenAPI document describes.
+	Other map[string]any `json:",embed"`
 }
 
 // Override is an operator's pause or limits of a host.

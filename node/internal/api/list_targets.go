@@ -39,6 +39,8 @@ type summedTarget struct {
 	// With a scope, Status is the state in an operator's words, and Overrides has each override of the limits.
 	Status    string          `json:"status,omitzero"`
 	Overrides []limitOverride `json:"overrides,omitempty"`
+	// Limits is present with a scope, and for a peer.
+	Limits []apiwire.LimitTotal `json:"limits,omitempty"`
 }
 
 // limitOverride is an override of a host's limits, with the number of nodes that have it.
@@ -101,7 +103,11 @@ func (h *handler) targets(w http.ResponseWriter, r *http.Request) int {
 	}
 	own, total := h.Targets.Targets(contains, ownTop)
 	for _, t := range own {
-		report.Targets = append(report.Targets, summedTarget{Target: t})
+		target := summedTarget{Target: t}
+		if isSummed(r, scope) {
+			target.Limits = h.Targets.Limits(t.Target, t.Host)
+		}
+		report.Targets = append(report.Targets, target)
 	}
 	h.markDown(report.Targets)
 	if scope != "" {
@@ -116,6 +122,9 @@ func (h *handler) targets(w http.ResponseWriter, r *http.Request) int {
 			return cmp.Or(cmp.Compare(b.Backlog, a.Backlog), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Target.Target, b.Target.Target))
 		})
 		report.Targets, report.Total = report.Targets[:min(top, len(report.Targets))], &total
+	}
+	for _, t := range report.Targets {
+		describeTotals(t.Limits, h.Pauses.Alone())
 	}
 	return writeJSON(w, http.StatusOK, report)
 }
@@ -138,6 +147,7 @@ func (h *handler) addOtherTargets(ctx context.Context, report *targetReport, sco
 func sumTargets(parts []targetReport, nodes int) []summedTarget {
 	byName, paused, hasTarget := make(map[[2]string]apiwire.Target), make(map[string]int), make(map[string]bool)
 	overrides := make(map[string][]limitOverride)
+	limits := make(map[string][]apiwire.LimitTotal)
 	var all []apiwire.Target
 	for _, part := range parts {
 		counted := make(map[string]bool) // a host may have two schemes
@@ -148,6 +158,7 @@ func sumTargets(parts []targetReport, nodes int) []summedTarget {
 			if !counted[t.Host] {
 				counted[t.Host], paused[t.Host] = true, paused[t.Host]+t.PausedNodes
 				overrides[t.Host] = addOverrides(overrides[t.Host], t)
+				limits[t.Host] = addTotals(limits[t.Host], t.Limits)
 			}
 			all, hasTarget[t.Host] = append(all, t.Target), hasTarget[t.Host] || t.Target.Target != ""
 		}
@@ -168,7 +179,7 @@ func sumTargets(parts []targetReport, nodes int) []summedTarget {
 		}
 		t = capToTotals(t, nodes)
 		shown := client.Target{State: t.State, PausedNodes: paused[t.Host], RPS: client.Limit{Source: t.RPS.Source}}
-		sums = append(sums, summedTarget{t, paused[t.Host], shown.Status(), overrides[t.Host]})
+		sums = append(sums, summedTarget{t, paused[t.Host], shown.Status(), overrides[t.Host], limits[t.Host]})
 	}
 	slices.SortFunc(sums, func(a, b summedTarget) int {
 		return cmp.Or(cmp.Compare(cmp.Or(a.Target.Target, "~"), cmp.Or(b.Target.Target, "~")), cmp.Compare(a.Host, b.Host))

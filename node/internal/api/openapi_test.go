@@ -86,7 +86,7 @@ func TestOpenAPIDescribesEveryField(t *testing.T) {
 		"MemberResult":  {job.Report{}},
 		"OperationPage": {operationPage{}}, "Withdrawal": {client.Withdrawal{}},
 		"Job": {fleetjobs.Detail{}}, "JobPage": {fleetjobs.Page{}}, "CancelPage": {cancelPage{}}, "TargetList": {targetList{}, targetReport{}}, "Limits": {limits{}},
-		"PoolList": {apiwire.PoolList{}}, "Registration": {apiwire.Registration{}}, "MembershipChange": {membershipChange{}},
+		"PoolList": {apiwire.PoolList{}, poolReport{}}, "Registration": {apiwire.Registration{}}, "MembershipChange": {membershipChange{}},
 		"Health": {Health{}}, "Cluster": {cluster.Status{}}, "DrainHealth": {drain.View{}},
 		"Readiness": {readiness{}}, "Stats": {statsReport{}}, "StatsHistory": {statsSamples{}},
 		"RouteList": {routeList{}}, "Owner": {apiwire.Owner{}}, "FileBatch": {batchwire.Batch{}},

@@ -10,6 +10,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/transport/bodymem"
+	"github.com/aquifer-fleet/aquifer/node/internal/transport/fanout"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
@@ -30,15 +31,22 @@ type membershipChange struct {
 
 // pools serves GET /pools. Only another node gets the credentials in the members' addresses, because it copies the members.
 func (h *handler) pools(w http.ResponseWriter, r *http.Request) int {
-	list := h.Pools.List()
-	if _, fromPeer := cluster.HopOf(r); !fromPeer {
-		for _, pool := range list {
+	scope, err := fanout.ParseScope(r.URL.Query().Get("scope"), "")
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	report := poolReport{Pools: h.Pools.List()}
+	if scope != "" {
+		report = h.poolsIn(r.Context(), scope, report)
+	}
+	if _, fromPeer := cluster.HopOf(r); !fromPeer || scope != "" {
+		for _, pool := range report.Pools {
 			for i := range pool.Members {
 				pool.Members[i].Address = job.RedactURL(pool.Members[i].Address)
 			}
 		}
 	}
-	return writeJSON(w, http.StatusOK, apiwire.PoolList{Pools: list})
+	return writeJSON(w, http.StatusOK, report)
 }
 
 // registerMember serves POST /pools/{pool}/members, which is also a member's heartbeat.

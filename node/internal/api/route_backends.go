@@ -19,6 +19,8 @@ type backendView struct {
 	Quotas       []backendQuotaView `json:"quotas"`
 	Load         *backendLoad       `json:"load,omitzero"`
 	PromptCache  *promptCacheView   `json:"prompt_cache,omitzero"`
+
+	RecentFailures int `json:"recent_failures,omitzero"`
 }
 
 type backendQuotaView struct {
@@ -32,6 +34,8 @@ type backendLoad struct {
 	MaxConcurrent int     `json:"max_concurrent,omitzero"`
 	Calls         int64   `json:"calls"`
 	Share         float64 `json:"share"`
+
+	TotalConcurrent int `json:"total_concurrent,omitzero"`
 }
 
 type promptCacheView struct {
@@ -75,7 +79,11 @@ func backendViewsOf(backends []stats.Backend, allUsers bool) (views []backendVie
 		if allUsers {
 			share := float64(b.Calls) / float64(max(total, 1))
 			v.URL = job.RedactURL(b.URL)
-			v.Load = &backendLoad{InFlight: b.InFlight, MaxConcurrent: b.MaxConcurrent, Calls: b.Calls, Share: share}
+			v.Load = &backendLoad{
+				InFlight: b.InFlight, MaxConcurrent: b.MaxConcurrent, Calls: b.Calls, Share: share,
+				TotalConcurrent: b.TotalConcurrent,
+			}
+			v.RecentFailures = b.RecentFailures
 			v.PromptCache = promptCacheViewOf(b.PromptCache)
 		}
 		views = append(views, v)

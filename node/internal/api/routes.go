@@ -16,7 +16,9 @@ import (
 )
 
 type routeList struct {
-	Routes []routeView `json:"routes"`
+	Routes       []routeView `json:"routes"`
+	MissingNodes []string    `json:"missing_nodes,omitempty"`
+	coverage
 }
 
 type routeView struct {
@@ -32,6 +34,12 @@ type routeView struct {
 	Backends []backendView `json:"backends,omitempty"`
 
 	PromptCache *promptCacheView `json:"prompt_cache,omitzero"`
+
+	// These are present with a scope. The view of one user has no Host and no Limits.
+	Region  string               `json:"region,omitzero"`
+	Waiting int                  `json:"waiting,omitzero"`
+	Host    string               `json:"host,omitzero"`
+	Limits  []apiwire.LimitTotal `json:"limits,omitempty"`
 }
 
 // keyView is the JSON form of routes.KeyStats.
@@ -55,17 +63,25 @@ type keyView struct {
 	DrainMS         int64               `json:"drain_ms"`
 	Bottleneck      *apiwire.Bottleneck `json:"bottleneck,omitempty"`
 	Quotas          []apiwire.Quota     `json:"quotas"`
+
+	// WaitsAtMost is set if several nodes have had calls. Each percentile is then the highest of theirs, which the true
+	// one cannot exceed.
+	WaitsAtMost bool `json:"waits_at_most,omitzero"`
 }
 
 // listRoutes serves GET /routes.
 func (h *handler) listRoutes(w http.ResponseWriter, r *http.Request) int {
-	params, err := apiwire.ParseParams(r.URL.RawQuery, "user_id")
+	params, err := apiwire.ParseParams(r.URL.RawQuery, "user_id", "scope")
+	if err != nil {
+		return h.fail(w, r, err)
+	}
+	scope, err := fanout.ParseScope(params.Get("scope"), "")
 	if err != nil {
 		return h.fail(w, r, err)
 	}
 	user := params.Get("user_id")
 	all, paused := h.Via.Stats(user), h.Pauses.Paused().Backends
-	list := routeList{make([]routeView, len(all))}
+	list := routeList{Routes: make([]routeView, len(all))}
 	for i, s := range all {
 		list.Routes[i] = routeView{Name: s.Route.Name, URL: job.RedactURL(s.Route.URL), PoolID: s.Route.Pool, Keys: make([]keyView, len(s.Keys))}
 		list.Routes[i].Listen = s.Route.Listen
@@ -81,9 +97,16 @@ func (h *handler) listRoutes(w http.ResponseWriter, r *http.Request) int {
 		for j := range s.Keys {
 			list.Routes[i].Keys[j] = keyViewOf(&s.Keys[j])
 		}
+		if user == "" && isSummed(r, scope) {
+			list.Routes[i].Host, list.Routes[i].Limits = s.Route.Host(), h.limitsOfRoute(s.Route)
+		}
 	}
-	if _, fromPeer := cluster.HopOf(r); !fromPeer && h.Cluster != nil {
+	if _, fromPeer := cluster.HopOf(r); h.Cluster != nil && (!fromPeer || scope != "") {
 		h.useOwnersHealth(r.Context(), list.Routes)
+	}
+	if scope != "" {
+		params.Del("scope")
+		list = h.routesIn(r.Context(), scope, params, list)
 	}
 	return writeJSON(w, http.StatusOK, list)
 }
@@ -112,6 +135,9 @@ func (h *handler) useOwnersHealth(ctx context.Context, views []routeView) {
 				at := slices.IndexFunc(v.Backends, func(own backendView) bool { return own.Name == b.Name })
 				if at >= 0 && b.Health != stats.Unknown {
 					v.Backends[at].Health = b.Health
+				}
+				if at >= 0 && v.Backends[at].Load != nil { // the view of one user has no counts of others
+					v.Backends[at].RecentFailures = b.RecentFailures
 				}
 			}
 		}

@@ -28,6 +28,8 @@ type Targets interface {
 	Targets(contains string, top int) (_ []apiwire.Target, total int)
 	// Target returns the targets of a host, including their tenant queues. host is in the form of job.HostOf.
 	Target(host string) []apiwire.Target
+	// Limits returns the limits of a target with this node's shares, also if the node has not used the target.
+	Limits(target, host string) []apiwire.LimitTotal
 	// PauseState returns whether a host is paused, and its requests in flight.
 	PauseState(host string) (paused bool, inFlight int)
 	// PendingWebhooks counts the webhooks that wait for a host.

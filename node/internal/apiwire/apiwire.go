@@ -34,6 +34,7 @@ type Pool struct {
 	TotalCapacityRPS float64 `json:"total_capacity_rps"`
 	Backlog          int     `json:"backlog"` // unfinished jobs on this node
 	InFlight         int     `json:"in_flight"`
+	Region           string  `json:"region,omitzero"` // set with a scope
 }
 
 // PoolMember is this node's view of a member of a pool.
@@ -56,6 +57,8 @@ type PoolMember struct {
 	DeclaredMaxConcurrent int `json:"declared_max_concurrent,omitzero"`
 	// Auto explains MaxConcurrent if the node finds the limit itself.
 	Auto string `json:"auto,omitzero"`
+	// RecentFailures counts the latest requests if they all got a 5xx or no response, and there are several.
+	RecentFailures int `json:"recent_failures,omitzero"`
 }
 
 // PoolList is the body of GET /pools.

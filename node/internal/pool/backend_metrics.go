@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"net/http"
 	"slices"
 	"time"
 
@@ -21,6 +22,26 @@ type traffic struct {
 	byClass  [len(statusClasses)]uint64
 	byBucket [len(responseBuckets) + 1]uint64
 	seconds  float64
+
+	failedInRow  int // the latest requests that all got a 5xx or no response
+	lastFailedAt time.Time
+}
+
+// Fewer failures in a row than minShownFailures, or older ones than failuresShownFor, say little about a backend.
+const minShownFailures, failuresShownFor = 3, 5 * time.Minute
+
+// recentFailures returns how many of the latest requests have all failed, for display. It does not affect the member's
+// health, because a backend that responds with 500 may be the only one, or the requests may be at fault.
+func (t *traffic) recentFailures(now time.Time) int {
+	if t.failedInRow < minShownFailures || now.Sub(t.lastFailedAt) > failuresShownFor {
+		return 0
+	}
+	return t.failedInRow
+}
+
+func (t *traffic) countFailure(out *dispatch.Outcome) {
+	t.failedInRow++
+	t.lastFailedAt = out.StartedAt.Add(out.Took)
 }
 
 // countRequest records a request, unless its client has hung up before the response. The caller holds Registry.mu.
@@ -29,8 +50,14 @@ func (l *lease) countRequest(out *dispatch.Outcome) {
 	if out.Status == 0 {
 		if !out.Canceled() {
 			t.byClass[0]++
+			t.countFailure(out)
 		}
 		return
+	}
+	if out.Status >= http.StatusInternalServerError {
+		t.countFailure(out)
+	} else {
+		t.failedInRow = 0
 	}
 	if !l.answeredAt.IsZero() {
 		took = l.answeredAt.Sub(out.StartedAt)

@@ -36,6 +36,7 @@ func (m *member) backendView(visible map[job.Tenant]*stats.Row, share targets.Po
 		Name: m.id, URL: m.location(), Health: m.health.view(), Paused: m.paused, SpillAfter: m.backend.SpillAfter,
 		Models: m.modelNames(), PrivateModels: m.learnsModels() && m.discovery.private, Quotas: m.quotaViews(visible, now),
 		InFlight: m.slots.inFlight, MaxConcurrent: m.shownLimit(share), Calls: m.calls, PromptCache: m.cache.View(),
+		TotalConcurrent: m.fixedLimit(share), RecentFailures: m.traffic.recentFailures(now),
 	}
 	if m.adaptive(share) {
 		view.AutoReason = m.slots.auto.Explain()

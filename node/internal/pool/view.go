@@ -75,6 +75,36 @@ func (r *Registry) MemberURLs(id string) (urls []string) {
 	return urls
 }
 
+// Declared implements targets.Pools.
+func (r *Registry) Declared(id string, share targets.PoolShare) (rps float64, maxConcurrent int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := r.pools[id]
+	if e == nil {
+		return 0, 0
+	}
+	if !slices.ContainsFunc(e.members, func(m *member) bool { return m.static }) {
+		for _, m := range e.members {
+			rps += m.capacity
+		}
+	}
+	for _, m := range e.members {
+		if m.region == nil && m.fixedLimit(share) == 0 {
+			return rps, 0
+		}
+		maxConcurrent += m.fixedLimit(share)
+	}
+	return rps, maxConcurrent
+}
+
+// fixedLimit returns the member's concurrency limit for all nodes together, or 0 if it has none or an automatic one.
+func (m *member) fixedLimit(share targets.PoolShare) int {
+	if m.adaptive(share) {
+		return 0
+	}
+	return m.slots.declared
+}
+
 // Has reports whether a pool has members.
 func (r *Registry) Has(id string) bool {
 	r.mu.Lock()
@@ -114,6 +144,7 @@ func (m *member) view(share targets.PoolShare, now time.Time) apiwire.PoolMember
 	v := apiwire.PoolMember{
 		ID: m.id, Address: m.location(), Static: m.static, Failing: m.health.down(), Reputation: m.reputation.score,
 		InFlight: m.slots.inFlight, MaxConcurrent: m.shownLimit(share), DeclaredMaxConcurrent: m.slots.declared,
+		RecentFailures: m.traffic.recentFailures(now),
 	}
 	if !m.static {
 		v.DeclaredRPS, v.HeartbeatIntervalSeconds, v.HeartbeatAgeMS = m.capacity, m.interval.Seconds(), now.Sub(m.lastHeartbeat).Milliseconds()

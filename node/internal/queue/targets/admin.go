@@ -38,9 +38,12 @@ func (s *Service) Targets(contains string, top int) (all []apiwire.Target, total
 }
 
 // overrideView describes a host that has an override but no queue.
-func (s *Service) overrideView(host string) apiwire.Target {
+func (s *Service) overrideView(host string) apiwire.Target { return s.view(host, s.unusedView(host)) }
+
+// unusedView returns the view that a new queue for a host would have.
+func (s *Service) unusedView(host string) queue.View {
 	t, now := pace.NewTarget[struct{}](s.policy.TargetSettings(host)), time.Now()
-	return s.view(host, queue.View{Paused: s.policy.Paused(host), Limits: t.Budget().Limits(now), Meter: t.MeterView(now)})
+	return queue.View{Paused: s.policy.Paused(host), Limits: t.Budget().Limits(now), Meter: t.MeterView(now)}
 }
 
 // maxListedQueues caps the tenant queues that are listed for one target.

@@ -16,6 +16,9 @@ type Pools interface {
 	// ExcessShares returns how many shares beyond share this node's requests occupy at the fullest member. It covers
 	// either the members in share.Public, or the others.
 	ExcessShares(pool string, share PoolShare, public bool) int
+	// Declared returns the sums of the limits that a pool's members state for all nodes together. A sum is 0 unless
+	// every member has such a limit, and it is fixed.
+	Declared(pool string, share PoolShare) (rps float64, maxConcurrent int)
 	// AnyBut reports whether a pool other than the listed ones has a member.
 	AnyBut(listed map[string][]Backend) bool
 }

@@ -15,6 +15,8 @@ type Service struct {
 	// in
 	// flight while the host is paused. It must be set before the first request.
 	Answers func(host string, since time.Time) int
+	// NodeID and Region name this node in the division of a limit.
+	NodeID, Region string
 
 	policy         *Policy
 	jobs, webhooks *queue.Queue

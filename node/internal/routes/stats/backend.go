@@ -45,6 +45,9 @@ type Backend struct {
 	AutoReason    string // explains MaxConcurrent if the node finds it itself
 	Calls         int64  // the attempts that got a status below 400
 	PromptCache   promptcache.View
+
+	TotalConcurrent int // the fixed limit for all nodes together, or 0
+	RecentFailures  int // as in apiwire.PoolMember
 }
 
 // BackendQuota is a limit that a backend reports for an API key and model.

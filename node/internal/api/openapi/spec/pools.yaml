@@ -5,12 +5,18 @@ paths:
       operationId: listPools
       tags: [pools]
       summary: List the pools that have members or unfinished jobs
+      description: >-
+        With a scope, a pool has one entry for each region. Its counts are sums over the region's nodes, and each member
+        has the lowest reputation that a node gives it.
+      parameters:
+        - {$ref: "#/components/parameters/ReportScope"}
       responses:
         "200":
           description: The pools.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/PoolList"}
+        "400": {$ref: "#/components/responses/Invalid"}
         default: {$ref: "#/components/responses/Error"}
   /pools/{pool}/members:
     post:
@@ -81,12 +87,18 @@ components:
       required: [pools]
       properties:
         pools: {type: array, items: {$ref: "#/components/schemas/Pool"}}
+        scope: {type: string, enum: [node, region, fleet], description: Confirms the parameter `scope`.}
+        region: {type: string, description: "With a scope, the region of the node that responds."}
+        nodes: {type: integer, description: "With a scope, the number of nodes that have reported."}
+        left_out: {$ref: "#/components/schemas/LeftOut"}
+        missing_nodes: {type: array, description: The nodes and regions in the scope that have not reported., items: {type: string}}
     Pool:
       type: object
       required: [id, members, member_count, total_capacity_rps, backlog, in_flight]
       properties:
         id: {type: string}
         members: {type: array, description: "`GET /health` may list fewer than `member_count`. It numbers the backends of a route, and omits their addresses.", items: {$ref: "#/components/schemas/PoolMember"}}
+        region: {type: string, description: "With a scope, the region that the entry describes."}
         member_count: {type: integer}
         total_capacity_rps: {type: number, format: double, description: The sum of capacity times reputation.}
         backlog: {type: integer, description: The pool's unfinished jobs on this node.}
@@ -107,4 +119,5 @@ components:
         in_flight: {type: integer, description: On this node.}
         max_concurrent: {type: integer, description: "This node's current limit on `in_flight`, if there is one."}
         declared_max_concurrent: {type: integer, description: "The stated limit for all nodes together, if there is one."}
+        recent_failures: {type: integer, description: "The latest requests, if three or more in a row got a 5xx or no response. Absent five minutes after the last."}
         auto: {type: string, description: "Explains `max_concurrent` if the node finds the limit itself."}

@@ -5,8 +5,11 @@ paths:
       operationId: listRoutes
       tags: [proxy]
       summary: List the named routes, with their calls and quotas for each API key and model
-      description: The counters cover the calls at this node whose clients waited for the response. Without `user_id`, an admin token is required.
+      description: >-
+        The counters cover the calls whose clients waited for the response: those at this node, or with a scope those at
+        all of its nodes. A route then has one entry for each region. Without `user_id`, an admin token is required.
       parameters:
+        - {$ref: "#/components/parameters/ReportScope"}
         - {name: user_id, in: query, description: Counts only this user's calls., schema: {type: string, minLength: 1}}
       responses:
         "200":
@@ -23,6 +26,11 @@ components:
       required: [routes]
       properties:
         routes: {type: array, items: {$ref: "#/components/schemas/Route"}}
+        scope: {type: string, enum: [node, region, fleet], description: Confirms the parameter `scope`.}
+        region: {type: string, description: "With a scope, the region of the node that responds."}
+        nodes: {type: integer, description: "With a scope, the number of nodes that have reported."}
+        left_out: {$ref: "#/components/schemas/LeftOut"}
+        missing_nodes: {type: array, description: The nodes and regions in the scope that have not reported., items: {type: string}}
     Route:
       type: object
       required: [name, url, keys]
@@ -35,6 +43,10 @@ components:
         paused: {type: boolean, description: An operator has paused the whole route.}
         owner_id: {type: string, description: "The cluster member that schedules and counts all calls of a route with a pool or `max_concurrent: auto`."}
         in_flight: {type: integer, description: "All requests in flight to the route's target, as in `GET /targets`. Absent if 0, and in the view of one user."}
+        region: {type: string, description: "With a scope, the region that the entry describes."}
+        waiting: {type: integer, description: "With a scope, the calls that wait. Absent if 0."}
+        host: {type: string, description: "With a scope, the route's name under `/targets`. Absent in the view of one user."}
+        limits: {type: array, description: With a scope. Absent in the view of one user., items: {$ref: "#/components/schemas/LimitTotal"}}
         keys: {type: array, items: {$ref: "#/components/schemas/RouteKey"}}
         backends: {type: array, description: "The members of the route's pool, sorted by name.", items: {$ref: "#/components/schemas/RouteBackend"}}
         prompt_cache: {$ref: "#/components/schemas/PromptCache"}
@@ -49,6 +61,7 @@ components:
         health: {type: string, description: "`healthy`, or why it is not: `overloaded`, `down`, `hung`, `failing`, `slow`, `bad_key`, `no_credit`, or `refusing` if it refuses the calls that others serve. It is `unknown` until the backend has responded to this node or failed."}
         models: {type: array, description: Empty if the node does not know them., items: {type: string}}
         paused: {type: boolean, description: "An operator has paused the backend. `load.in_flight` then counts the calls of all nodes."}
+        recent_failures: {type: integer, description: "The latest requests, if three or more in a row got a 5xx or no response. Absent five minutes after the last."}
         spill_after_ms: {type: integer, format: int64}
         quotas: {type: array, description: The limits for the API keys and models in the route's `keys`., items: {$ref: "#/components/schemas/BackendQuota"}}
         load: {$ref: "#/components/schemas/BackendLoad"}
@@ -83,6 +96,7 @@ components:
       properties:
         in_flight: {type: integer}
         max_concurrent: {type: integer, description: "The current limit on `in_flight`, if there is one."}
+        total_concurrent: {type: integer, description: "The backend's fixed limit for all nodes together, if it has one."}
         calls: {type: integer, format: int64, description: The responses with a status below 400.}
         share: {type: number, format: double, description: "The backend's fraction of the `calls` of all backends, from 0 to 1."}
     RouteKey:
@@ -106,6 +120,7 @@ components:
         wait_p50_ms: {type: integer, format: int64}
         wait_p90_ms: {type: integer, format: int64}
         wait_p99_ms: {type: integer, format: int64}
+        waits_at_most: {type: boolean, description: "Several nodes have had calls. Each percentile is the highest of theirs, which is an upper bound."}
         drain_ms: {type: integer, format: int64, description: The time until the last waiting call of any user starts.}
         bottleneck: {$ref: "#/components/schemas/Bottleneck"}
         quotas: {type: array, items: {$ref: "#/components/schemas/Quota"}}

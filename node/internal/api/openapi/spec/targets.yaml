@@ -169,6 +169,7 @@ components:
         state: {type: string, enum: [running, paused]}
         paused_nodes: {type: integer, description: "With a scope, the nodes that have paused the host. `state` is `paused` only if all have."}
         status: {type: string, description: "With a scope, the state that the console and the command line show, such as `down`."}
+        limits: {type: array, description: "With a scope, the totals behind `rps` and `max_concurrent`.", items: {$ref: "#/components/schemas/LimitTotal"}}
         overrides:
           type: array
           description: With a scope, each override of the limits, and how many nodes have it.
@@ -213,6 +214,32 @@ components:
         since: {type: integer, format: int64, description: When the target last sent the header.}
         stale: {type: boolean, description: The header's value has expired and the limit is rising again.}
         reason: {type: string, description: "With `max_concurrent: auto`, the measurement behind the limit, in words."}
+    LimitTotal:
+      type: object
+      description: A limit with its origin and its present division. Several with one `name` cover different nodes, or all apply.
+      required: [name, total, origin, scope, shares, summary]
+      properties:
+        name: {type: string, description: "`rps` or `max_concurrent`."}
+        total: {type: number, format: double, description: It does not depend on the scope of the request.}
+        origin: {type: string, description: "`default`, `file`, `override`, `backends` (the sum of their limits), `header`, `learned`, or `job_default` for plain jobs at the host of a route."}
+        source: {type: string, description: "The header, `auto` or `slow start`."}
+        scope: {type: string, enum: [node, region, fleet], description: The nodes that have `total` together.}
+        of: {type: string, description: "The region, or the node unless each node has the limit."}
+        regions: {type: integer, description: How many regions divide a total of the fleet.}
+        turns: {type: boolean, description: "There are fewer slots than nodes, so the shares do not add up."}
+        shares:
+          type: array
+          description: The nodes in the scope of the request that have reported the limit.
+          items:
+            type: object
+            required: [holds]
+            properties:
+              node: {type: string}
+              region: {type: string}
+              holds: {type: number, format: double, description: After lending and borrowing.}
+              region_nodes: {type: integer, description: How many nodes of the region divide the limit.}
+        summary: {type: string, description: The limit in words.}
+        division: {type: array, description: The shares in words., items: {type: string}}
     CostBudget:
       type: object
       description: The state of the target's `cost_per_minute`.

@@ -2,13 +2,15 @@
 
 import { actionButton } from "../actions.js";
 import { get } from "../api.js";
-import { actions, badge, card, code, empty, field, filters, heading, link, meter, muted, note, table } from "../components.js";
+import { actions, badge, card, code, empty, field, filters, heading, link, meter, missingNodes, muted, note, table } from "../components.js";
 import { h } from "../dom.js";
 import { compact, count, duration, isUnlimited, percent, plural } from "../format.js";
 import { href } from "../router.js";
+import { covered, inScope, scope } from "../scope.js";
 import { maskURLs } from "../secrets.js";
 import { limitName, perMinute, quotaName, timeToDrain } from "./bottleneck.js";
-import { setPaused } from "./targets.js";
+import { failureNote, inRegion, limitList } from "./target-columns.js";
+import { editLimitsOf, setPaused } from "./targets.js";
 
 const maxRows = 50;
 const maxModels = 5;
@@ -18,44 +20,56 @@ export const title = "Routes";
 
 export async function load({ parameters }) {
   try {
-    return await get("routes", { user_id: parameters.user_id });
+    return await get("routes", { user_id: parameters.user_id, scope: scope() });
   } catch (error) {
     if (error.status !== 403) throw error;
     return { forbidden: true };
   }
 }
 
-export function view({ routes, forbidden }, { parameters, stats }) {
-  const top = heading(title, "The calls that this node has scheduled since it started, by API key and model. The rows omit jobs and batches.");
+export function view(report, { parameters, stats }) {
+  const { routes, forbidden } = report;
+  const top = heading(title, !forbidden
+    && `The calls of ${covered(report)} since each started, by API key and model. The rows omit jobs and batches.`);
   if (routes?.length === 0) {
     return [top, empty("No routes", "A route puts the node between an SDK and its API. Name one in the YAML file:",
       'routes:\n  openai: {url: "https://api.openai.com"}')];
   }
   return [
     top,
+    missingNodes(report.missing_nodes),
     filters("routes", field("User ID", { name: "user_id", value: parameters.user_id ?? "" })),
-    forbidden ? empty("Enter a user ID", "Counting the calls of all users needs an admin token.") : routes.map((r) => route(r, stats.time)),
+    forbidden ? empty("Enter a user ID", "Counting the calls of all users needs an admin token.")
+      : routes.map((r) => route(r, report, stats.time)),
   ];
 }
 
-function route({ name, down, paused, url, listen, pool_id: pool, owner_id: owner, in_flight: inFlight, keys, backends = [], prompt_cache: cache }, now) {
+function route(r, report, now) {
+  const { name, down, paused, url, listen, pool_id: pool, owner_id: owner, in_flight: inFlight, waiting = 0 } = r;
+  const { keys, backends = [], prompt_cache: cache } = r;
+  const isHere = r.region === report.region; // the node changes only the routes of its own file
   const listed = keys.length > maxRows ? keys.toSorted((a, b) => b.waiting - a.waiting || b.calls - a.calls).slice(0, maxRows) : keys;
   return card({
-    title: name,
-    aside: muted([(paused || down) && [badge(paused ? "paused" : "down"), " "], code(listen ?? `/via/${name}`), ` → ${pool ? `pool ${pool}` : maskURLs(url)}`, inFlight > 0 && inFlightNote(inFlight, keys),
+    title: inRegion(name, r.region, report),
+    aside: muted([(paused || down) && [badge(paused ? "paused" : "down"), " "], code(listen ?? `/via/${name}`),
+      ` → ${pool ? `pool ${pool}` : maskURLs(url)} · ${count(waiting)} waiting`, inFlight > 0 && inFlightNote(inFlight, keys),
       owner && ` · scheduled by ${owner}`,
       cache && ` · ${percent(cache.hit_rate)} cache hits${cache.estimated ? " (estimated)" : ""}`]),
     footer: keys.length + backends.length > 0 && [link(href("jobs", { target: pool ? `pool@${pool}` : new URL(url).host }), "Show jobs"),
       keys.length > maxRows && ` · The ${maxRows} busiest of ${count(keys.length)} keys and models.`,
       backends.length > maxRows && ` · ${maxRows} of ${count(backends.length)} backends.`],
   },
-  keys.length > 0 ? table(columns(now, pool), listed, (k) => `${k.key} ${k.model}`) : noCalls(owner),
-  backends.length > 0 && backendTable(name, backends, now));
+  r.host && h("div", { class: "route-limits" }, h("div", {}, limitList(r.limits)), isHere && routeButtons(r, report)),
+  keys.length > 0 ? table(columns(now, pool), listed, (k) => `${k.key} ${k.model}`) : h("p", { class: "muted" }, "No calls yet."),
+  backends.length > 0 && backendTable(isHere && name, backends, now));
 }
 
-function noCalls(owner) {
-  const text = owner ? ["No calls yet on this node. ", link(href("users"), "Users"), " shows those of all nodes."] : "No calls yet.";
-  return h("p", { class: "muted" }, text);
+function routeButtons({ name, host, paused }, { scope: reach }) {
+  const label = `${paused ? "Resume" : "Pause"}${reach === "fleet" ? ` ${inScope(reach)}` : ""}`;
+  return actions(
+    actionButton(label, () => setPaused(host, !paused, { scope: reach, route: name }),
+      { "aria-label": `${label}: route ${name}`, "data-key": "pause" }),
+    actionButton("Limits", () => editLimitsOf(host, reach), { "aria-label": `Limits of route ${name}` }));
 }
 
 /** The rows count only the calls of waiting clients, and the total is the one on the targets page. */
@@ -64,17 +78,20 @@ function inFlightNote(total, keys) {
   return ` · ${count(total)} in flight${others > 0 ? `, ${count(others)} of them not listed below` : ""}`;
 }
 
+/** Without routeName, the backends have no buttons. */
 function backendTable(routeName, backends, now) {
-  const restingFirst = backends.toSorted((a, b) => (a.health === "healthy") - (b.health === "healthy"));
+  const isWell = (b) => b.health === "healthy" && !b.recent_failures;
+  const unhealthyFirst = backends.toSorted((a, b) => isWell(a) - isWell(b));
   const shown = [...backendColumns(now), ...(backends[0].load ? loadColumns : [])];
   if (backends.some((b) => b.prompt_cache)) shown.push({ label: "Cache hits", kind: "number", cell: cacheHits });
-  if (backends[0].load) shown.push({ label: "Actions", kind: "number wide", cell: (b) => pauseButton(routeName, b) });
-  return table(shown, backends.length > maxRows ? restingFirst.slice(0, maxRows) : backends, (b) => b.name);
+  if (backends[0].load && routeName) shown.push({ label: "Actions", kind: "number wide", cell: (b) => pauseButton(routeName, b) });
+  return table(shown, backends.length > maxRows ? unhealthyFirst.slice(0, maxRows) : backends, (b) => b.name);
 }
 
 function health(backend) {
   const state = backend.health.replace("_", " ");
-  if (!backend.paused) return badge(state);
+  const failures = backend.recent_failures;
+  if (!backend.paused) return [failures && state === "healthy" ? badge("errors", "bad") : badge(state), failureNote(failures)];
   const left = backend.load?.in_flight;
   return left > 0 ? [badge("draining"), note(`${plural(left, "call")} left`)] : [badge("paused"), note(state)];
 }
@@ -93,9 +110,13 @@ const backendColumns = (now) => [
 ];
 
 const loadColumns = [
-  { label: "In flight", kind: "number", cell: ({ load }) => [count(load.in_flight), note(load.max_concurrent && `of ${count(load.max_concurrent)}`)] },
+  { label: "In flight", kind: "number", cell: ({ load }) => [count(load.in_flight), backendLimit(load)] },
   { label: "Share", kind: "number", cell: ({ load }) => [percent(load.share), note(plural(load.calls, "call"))] },
 ];
+
+function backendLimit({ total_concurrent: total, max_concurrent: current }) {
+  return note(total ? `of ${count(total)}` : current && `of ${count(current)} (auto)`);
+}
 
 function cacheHits({ prompt_cache: cache }) {
   if (!cache) return muted("–");
@@ -152,5 +173,6 @@ function tokens({ input_tokens: reported, cache_read_tokens: cacheReads, output_
 
 function waits(k) {
   if (k.calls === 0) return muted("–");
-  return [muted("p50 "), duration(k.wait_p50_ms), note(`p90 ${duration(k.wait_p90_ms)}`), note(`p99 ${duration(k.wait_p99_ms)}`)];
+  const wait = (ms) => `${k.waits_at_most ? "≤ " : ""}${duration(ms)}`;
+  return [muted("p50 "), wait(k.wait_p50_ms), note(`p90 ${wait(k.wait_p90_ms)}`), note(`p99 ${wait(k.wait_p99_ms)}`)];
 }

@@ -2,11 +2,11 @@
 
 import { actionButton, openDialog, steady } from "../actions.js";
 import { get, nodeTime, post, put, query } from "../api.js";
-import { actions, card, empty, field, filters, heading, missingNodes, table } from "../components.js";
+import { actions, card, empty, field, filters, heading, missingNodes, muted, note, table } from "../components.js";
 import { h } from "../dom.js";
-import { count, plural, rate, time } from "../format.js";
+import { compact, count, plural, rate, time } from "../format.js";
 import { covered, inScope, scope } from "../scope.js";
-import { noTargets, targetColumns, targetKey } from "./target-columns.js";
+import { limitList, noTargets, targetColumns, targetKey } from "./target-columns.js";
 
 const maxRows = 50;
 
@@ -33,8 +33,15 @@ function list(report) {
   const footer = total > rows.length
     ? `The ${rows.length} largest backlogs of ${count(total)} targets. Search to find the others.`
     : plural(total, "target");
-  const columns = [...targetColumns, { label: "Actions", kind: "number wide", cell: (t) => buttons(t, report) }];
+  const columns = [...targetColumns, { label: "Limits", kind: "wide", cell: limits },
+    { label: "Actions", kind: "number wide", cell: (t) => buttons(t, report) }];
   return card({ footer }, table(columns, rows, targetKey));
+}
+
+function limits({ limits: all, cost_budget: budget, learn_limits: learns, shared }) {
+  return [all ? limitList(all) : muted("not reported"),
+    note(budget && `cost ${compact(budget.per_minute)}/min${shared ? " as one node's part" : ""}`),
+    note(learns && "also follows the quotas that the target reports")];
 }
 
 const path = (host, action) => `targets/${encodeURIComponent(host)}/${action}`;
@@ -60,6 +67,12 @@ function describeOverride({ rps, max_concurrent: slots, until, nodes, scope: rea
   const parts = [rps && rate(rps), slots && `${count(slots)} at once`, until && `until ${time(until)}`,
     reach ? `a total for the ${reach}` : "for each node"];
   return h("p", {}, `${count(nodes)} of ${plural(all, "node")}: ${parts.filter(Boolean).join(", ")}`);
+}
+
+/** Opens the form for the limits of a host, which may have had no work yet. */
+export async function editLimitsOf(host, reach) {
+  const report = await get("targets", { scope: reach, contains: host });
+  editLimits(report.targets.find((t) => t.host === host) ?? { host }, report);
 }
 
 /** The form starts with the override that all nodes have. It replaces any others only with the operator's consent. */
