@@ -104,7 +104,7 @@ func printTargets(out io.Writer, targets []client.Target) error {
 	for _, t := range targets {
 		rate, source := formatLimit(t)
 		_, _ = fmt.Fprintf(w, "%s\t%s\t%d\t%d of %.0f\t%s\t%s\t%s\n", printable(t.Host), printable(t.Status()), t.Backlog,
-			t.InFlight, cmp.Or(totalOf(t, "max_concurrent"), t.MaxConcurrent.Effective), rate, source,
+			t.InFlight, cmp.Or(t.MaxConcurrent.Total, t.MaxConcurrent.Effective), rate, source,
 			formatDrain(t.DrainMS, t.Bottleneck))
 	}
 	printDivisions(w, targets)
@@ -130,20 +130,6 @@ func printDivisions(w io.Writer, targets []client.Target) {
 			}
 		}
 	}
-}
-
-// totalOf returns the sum of a target's totals with a name. It returns 0 if a node has a limit of its own.
-func totalOf(t client.Target, name string) (sum float64) {
-	for _, l := range t.Limits {
-		switch {
-		case l.Name != name, l.Origin == "job_default":
-		case l.Scope == client.ScopeNode:
-			return 0
-		default:
-			sum += l.Total
-		}
-	}
-	return sum
 }
 
 // waitsLongAtDefaults reports whether a default limit makes a target's backlog last for more than ten minutes.
@@ -186,7 +172,7 @@ func formatLimit(t client.Target) (rate, source string) {
 			return "-", "-"
 		}
 		if b.RPS == 0 && t.RPS.Source == "configured" { // an idle node shows only its share
-			b.RPS = cmp.Or(totalOf(t, "rps"), o.RPS)
+			b.RPS = cmp.Or(t.RPS.Total, o.RPS)
 		}
 		return formatRate(cmp.Or(b.RPS, t.RPS.Effective)), "rps (" + formatSource(t.RPS, o.RPS > 0, o.Until) + ")"
 	case "max_concurrent":

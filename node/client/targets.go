@@ -37,6 +37,8 @@ type Limit struct {
 	Stale      bool     `json:"stale,omitzero"`   // the header is so old that the limit is rising again
 	Reason     string   `json:"reason,omitzero"`  // the measurement behind max_concurrent: auto
 	Default    bool     `json:"default,omitzero"` // the limit has its built-in value and no override
+	// Total is set with a scope if nodes divide the limit. Effective is then only the part of the busy nodes.
+	Total float64 `json:"total,omitzero"`
 }
 
 // LimitTotal is a limit, with its origin and its present division among nodes.

@@ -29,6 +29,23 @@ func addTotals(sum, others []apiwire.LimitTotal) []apiwire.LimitTotal {
 	return sum
 }
 
+// totalOf returns the sum of the totals with a name, which cover different regions. It returns 0 if a node has a limit
+// of its own.
+func totalOf(limits []apiwire.LimitTotal, name string) (sum float64) {
+	for _, l := range limits {
+		switch {
+		case l.Name != name, l.Origin == apiwire.OriginJobDefault:
+		case l.Scope == string(fanout.Node):
+			return 0
+		case l.Scope == string(fanout.Fleet): // for a moment, the nodes may disagree on this one total
+			sum = max(sum, l.Total)
+		default:
+			sum += l.Total
+		}
+	}
+	return sum
+}
+
 // describeTotals sorts the limits, and sets their Summary and Division.
 func describeTotals(limits []apiwire.LimitTotal, alone bool) {
 	slices.SortFunc(limits, func(a, b apiwire.LimitTotal) int {

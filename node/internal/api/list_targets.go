@@ -178,6 +178,7 @@ func sumTargets(parts []targetReport, nodes int) []summedTarget {
 			t.State = "paused"
 		}
 		t = capToTotals(t, nodes)
+		t.RPS.Total, t.MaxConcurrent.Total = totalOf(limits[t.Host], "rps"), totalOf(limits[t.Host], "max_concurrent")
 		shown := client.Target{State: t.State, PausedNodes: paused[t.Host], RPS: client.Limit{Source: t.RPS.Source}}
 		sums = append(sums, summedTarget{t, paused[t.Host], shown.Status(), overrides[t.Host], limits[t.Host]})
 	}

@@ -169,6 +169,8 @@ type Limit struct {
 	Stale      bool     `json:"stale,omitempty"`   // the header is so old that the limit is rising again
 	Reason     string   `json:"reason,omitempty"`  // the measurement behind max_concurrent: auto
 	Default    bool     `json:"default,omitempty"` // the limit has its built-in value and no override
+	// Total is set with a scope if nodes divide the limit. It is the sum of the totals that cover the scope.
+	Total float64 `json:"total,omitzero"`
 }
 
 // CostBudget is the state of a target's cost_per_minute.

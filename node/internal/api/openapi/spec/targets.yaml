@@ -206,6 +206,7 @@ components:
       type: object
       required: [effective, configured, source]
       properties:
+        total: {type: number, format: double, description: "With a scope, the whole limit if nodes divide it. `effective` is then the part of the busy nodes."}
         effective: {type: number, format: double, description: The limit that applies now.}
         configured: {type: number, format: double, description: "The limit from the file or from an override, or the default."}
         default: {type: boolean, description: The limit has its built-in value and no override.}

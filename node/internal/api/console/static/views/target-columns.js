@@ -13,7 +13,7 @@ export const targetColumns = [
   { label: "Target", kind: "wide", cell: (t) => link(href("jobs", { target: t.host }), targetKey(t)) },
   { label: "State", kind: "short", cell: (t) => [stateBadge(t), breakerNote(t)] },
   { label: "Pace", kind: "number", cell: pace },
-  { label: "In flight", kind: "number", cell: (t) => count(t.in_flight) },
+  { label: "In flight", kind: "number", cell: inFlight },
   { label: "Backlog", kind: "number", cell: (t) => [count(t.backlog), t.backlog > 0 && note(plural(t.active_queues, "queue"))] },
   { label: "Time to drain", kind: "number", cell: timeToDrain },
 ];
@@ -28,16 +28,21 @@ export const inRegion = (name, region, report) => (region && report.scope === "f
 const breakerNote = ({ breaker: { state, reason } }) =>
   state === "open" && note(`breaker open${reason ? `: ${reason.replaceAll("_", " ")}` : ""}`);
 
+function inFlight({ in_flight: requests, max_concurrent: { total, effective } }) {
+  return [count(requests), muted(` of ${count(total ?? effective)}`)];
+}
+
 const holds = { pool_empty: "pool", target_down: "target is down", retry_after: "Retry-After of all members" };
 
 /** Shows the rate at which the waiting jobs start, and the limit that delays them. */
-function pace({ bottleneck, rps, shared, max_concurrent: slots }) {
+function pace({ bottleneck, rps, max_concurrent: slots }) {
   if (holds[rps.source]) return [rate(0), note(holds[rps.source])];
   if (!bottleneck) return muted("–");
   const known = bottleneck.rps && !bottleneck.wait_reason;
   const isRate = bottleneck.limit === "rps";
   return [known ? (isRate ? rate : perMinute)(bottleneck.rps) : muted("–"), note(limitName(bottleneck)),
-    note(known && isRate && shared?.rps > 0 && "the busy nodes' part"), note(slots.reason && `auto: ${slots.reason}`)];
+    note(known && isRate && bottleneck.rps < rps.total && `part of ${rate(rps.total)}`),
+    note(slots.reason && `auto: ${slots.reason}`)];
 }
 
 /** Shows the limits of a target or a route as the node words them. */
