@@ -147,7 +147,8 @@ func (p *Policy) membersLimit(host string, kind limitKind) apiwire.LimitTotal {
 		return apiwire.LimitTotal{}
 	}
 	share := p.poolShare(id)
-	rule := apiwire.LimitRule{Name: string(kind), Total: kind.of(p.pools.Declared(id, share)), Origin: apiwire.OriginBackends}
+	declared := kind.of(p.pools.Declared(id, share))
+	rule := apiwire.LimitRule{Name: string(kind), Total: declared, Origin: apiwire.OriginBackends}
 	if share.PublicTotal > 0 {
 		if p.listed[host].private { // the regions share some of the backends, and each has the others for itself
 			return apiwire.LimitTotal{}

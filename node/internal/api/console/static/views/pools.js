@@ -17,7 +17,8 @@ export const title = "Pools";
 
 export async function load() {
   const asked = { scope: scope() };
-  const [report, { targets }] = await Promise.all([get("pools", asked), get("targets", { ...asked, contains: "pool@" })]);
+  const [report, { targets }] = await Promise.all([
+    get("pools", asked), get("targets", { ...asked, contains: "pool@" })]);
   const statuses = new Map(targets.map(({ host, status }) => [host, status]));
   return { ...report, pools: report.pools.map((p) => ({ ...p, status: statuses.get(`pool@${p.id}`) })) };
 }
@@ -26,7 +27,8 @@ export function view(report) {
   const { pools } = report;
   const listed = pools.length > maxPools ? pools.toSorted((a, b) => b.backlog - a.backlog).slice(0, maxPools) : pools;
   return [
-    heading(title, `Groups of backends, with the jobs of ${covered(report)}.${report.nodes > 1 ? " A member has the lowest reputation that a node gives it." : ""}`),
+    heading(title, [`Groups of backends, with the jobs of ${covered(report)}.`,
+      report.nodes > 1 && " A member has the lowest reputation that a node gives it."]),
     missingNodes(report.missing_nodes),
     pools.length > 0 ? listed.map((p) => pool(p, report)) : empty("No pools", "A pool appears when a route has urls, or when a backend registers as its member:",
       `curl ${shellWord(apiURL("pools/gpu/members"))} -d '{\n  "member_id": "a", "capacity_rps": 10,\n  "address": "http://10.0.0.5:8000/generate"\n}'`),
@@ -65,7 +67,9 @@ function memberName({ id, failing, recent_failures: failures, static: listed, ad
     !listed && note(maskURLs(address))];
 }
 
-const concurrency = (m) => (m.auto ? `of ${count(m.max_concurrent)} (auto)` : `of ${count(m.declared_max_concurrent ?? m.max_concurrent)}`);
+function concurrency({ auto, max_concurrent: current, declared_max_concurrent: total }) {
+  return auto ? `of ${count(current)} (auto)` : `of ${count(total ?? current)}`;
+}
 
 function capacityOf(m) {
   if (m.static) return m.effective_rps > 0 ? rate(m.effective_rps) : muted("no rate limit");

@@ -91,7 +91,8 @@ function backendTable(routeName, backends, now) {
 function health(backend) {
   const state = backend.health.replace("_", " ");
   const failures = backend.recent_failures;
-  if (!backend.paused) return [failures && state === "healthy" ? badge("errors", "bad") : badge(state), failureNote(failures)];
+  const shown = failures && state === "healthy" ? badge("errors", "bad") : badge(state);
+  if (!backend.paused) return [shown, failureNote(failures)];
   const left = backend.load?.in_flight;
   return left > 0 ? [badge("draining"), note(`${plural(left, "call")} left`)] : [badge("paused"), note(state)];
 }
