@@ -53,4 +53,5 @@ type Hints struct {
 	Group                string // that of job.Request.Group or of job.Request.After
 	Receiver             string // the host of the webhook URL
 	Redrivable           bool   // only ended jobs without State.RedrivenAs
+	Unsuccessful         bool   // only jobs that have failed, or have completed without a 2xx
 }

@@ -45,7 +45,7 @@ func TestListQuery(t *testing.T) {
 
 func TestListRejectsBadQueries(t *testing.T) {
 	for query, text := range map[string]string{
-		"unknown=1":                  `a parameter must be one of [user_id status target webhook response_status reason key_prefix since until redrivable order_key group receiver scope limit cursor], got "unknown"`,
+		"unknown=1":                  `a parameter must be one of [user_id status target webhook response_status reason key_prefix since until redrivable unsuccessful order_key group receiver scope limit cursor], got "unknown"`,
 		"limit=1&limit=2":            `limit must appear only once, got ["1" "2"]`,
 		"user_id=":                   "user_id must not be empty",
 		"status=":                    "status must not be empty",

@@ -64,7 +64,7 @@ func prepareCancel(params url.Values) error {
 			"status must be completed, failed or absent, because only finished jobs have webhooks, got %q", status)
 	case drops:
 		params.Set("receiver", cmp.Or(params.Get("receiver"), anyReceiver))
-		return checkNarrows(params, "a cancellation", "cancel every pending webhook", "reason")
+		return checkNarrows(params, "a cancellation", "cancel every pending webhook", "reason", "unsuccessful")
 	case status != "" && status != job.Queued:
 		return fault.New(fault.Invalid,
 			"status must be queued or absent, because only unfinished jobs can be cancelled, got %q", status)
@@ -83,7 +83,7 @@ func checkDelete(params url.Values) error {
 		return fault.New(fault.Invalid,
 			`webhook must not be "pending", because such a job stays until POST /jobs/cancel has dropped its webhook`)
 	}
-	return checkNarrows(params, "a deletion", "delete every finished job", "status", "reason", "webhook")
+	return checkNarrows(params, "a deletion", "delete every finished job", "status", "reason", "webhook", "unsuccessful")
 }
 
 // checkNarrows rejects a filter that has neither all=true nor a parameter that narrows it. more adds to those.
@@ -101,11 +101,12 @@ func checkNarrows(params url.Values, request, effect string, more ...string) err
 	return err
 }
 
-// prepareRedrive restricts a filter without status and response_status to failed jobs. It does the same to a filter
-// with a webhook state, unless that has again, because its sender probably wants a redelivery.
+// prepareRedrive restricts a filter without status, response_status and unsuccessful to failed jobs. It does the same
+// to a filter with a webhook state, unless that has again, because its sender probably wants a redelivery.
 func prepareRedrive(params url.Values) error {
 	again, err := apiwire.FlagParam(params, "again")
 	status, sparesCompleted := job.Status(params.Get("status")), params.Has("webhook") && !again
+	namesOutcome := params.Has("response_status") || params.Has("unsuccessful")
 	switch {
 	case err != nil:
 		return err
@@ -119,7 +120,7 @@ func prepareRedrive(params url.Values) error {
 		return fault.New(fault.Invalid, "again must be true to run completed jobs again by the state of "+
 			"their webhooks, got webhook=%.64q without it; POST /webhooks/redrive sends only the webhooks",
 			params.Get("webhook"))
-	case status == "" && (sparesCompleted || !params.Has("response_status")):
+	case status == "" && (sparesCompleted || !namesOutcome):
 		params.Set("status", string(job.Failed))
 	}
 	if !params.Has("redrivable") {

@@ -29,7 +29,7 @@ const anyReceiver = "*"
 func FilterParams(more ...string) []string {
 	return append([]string{
 		"user_id", "status", "target", "webhook", "response_status", "reason", "key_prefix", "since", "until",
-		"redrivable", "order_key", "group", "receiver", "scope", "limit", "cursor",
+		"redrivable", "unsuccessful", "order_key", "group", "receiver", "scope", "limit", "cursor",
 	}, more...)
 }
 
@@ -56,6 +56,7 @@ type conditions struct {
 	group                string // selects its members and the jobs after it
 	receiver             string // the host of the webhook URL, or anyReceiver
 	redrivable           bool
+	unsuccessful         bool
 }
 
 // ParseFilter builds a filter from the parameters that FilterParams names. limit and scope apply if params has none.
@@ -103,7 +104,7 @@ func (f Filter) StoreQuery() store.Query {
 	q.Hints = store.Hints{
 		MinStatus: f.minStatus, MaxStatus: f.maxStatus, Reason: f.reason, KeyPrefix: f.keyPrefix,
 		Since: f.since, Until: f.until, OrderKey: f.orderKey, Group: f.group, Redrivable: f.redrivable,
-		Receiver: strings.TrimPrefix(f.receiver, anyReceiver),
+		Receiver: strings.TrimPrefix(f.receiver, anyReceiver), Unsuccessful: f.unsuccessful,
 	}
 	return q
 }
@@ -119,6 +120,7 @@ func (f Filter) Matches(s job.Snapshot) bool {
 		(f.group == "" || f.group == s.Job.Request.Group || f.group == s.Job.Request.After) &&
 		f.matchesReceiver(s.Job) &&
 		changedAt >= f.since && (f.until == 0 || changedAt < f.until) &&
+		(!f.unsuccessful || isUnsuccessful(s.State.Phase(), status, s.Job.Request.BatchLine != nil)) &&
 		(!f.redrivable || f.mayRedrive(s))
 }
 
@@ -197,7 +199,7 @@ func conditionsOf(params url.Values) (conditions, error) {
 		reason: params.Get("reason"), keyPrefix: params.Get("key_prefix"), orderKey: params.Get("order_key"),
 		group: params.Get("group"), receiver: params.Get("receiver"),
 	}
-	var errs [5]error
+	var errs [6]error
 	c.minStatus, c.maxStatus, errs[0] = statusRange(params.Get("response_status"))
 	c.since, errs[1] = apiwire.TimeParam(params, "since")
 	c.until, errs[2] = apiwire.TimeParam(params, "until")
@@ -205,6 +207,7 @@ func conditionsOf(params url.Values) (conditions, error) {
 		c.receiver, errs[3] = apiwire.TargetHost("receiver", c.receiver)
 	}
 	c.redrivable, errs[4] = apiwire.FlagParam(params, "redrivable")
+	c.unsuccessful, errs[5] = apiwire.FlagParam(params, "unsuccessful")
 	return c, cmp.Or(errs[:]...)
 }
 
@@ -232,6 +235,17 @@ func (c conditions) matchesReceiver(j *job.Job) bool {
 		return true
 	}
 	return j.HasWebhook() && (c.receiver == anyReceiver || c.receiver == j.WebhookLane().Host())
+}
+
+// isUnsuccessful reports whether a job has failed, or has completed with a response that refuses its request.
+func isUnsuccessful(status job.Status, response int, isBatchLine bool) bool {
+	switch {
+	case status != job.Completed:
+		return status == job.Failed
+	case isBatchLine:
+		return response >= http.StatusMultipleChoices // a batch counts a redirect as failed too
+	}
+	return response >= http.StatusBadRequest
 }
 
 // mayRedrive reports whether a redrive by filter may rerun a job.

@@ -2,6 +2,11 @@ package fleetjobs
 
 import (
 	"context"
+	"errors"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
@@ -64,15 +69,16 @@ func (s *Service) mayHaveMissedJob(scope fanout.Scope, found Selection) bool {
 
 // selectInScope merges one page of each node in the filter's scope.
 func (s *Service) selectInScope(ctx context.Context, f Filter) (Selection, error) {
-	path := "/jobs?" + f.params.Encode()
 	result, err := fanout.Ask(ctx, s.cfg.Peers, fanout.Request[Selection]{
 		Scope: f.Scope, Timeout: peerListTimeout, Results: f.wantsFinished(),
 		Self: func(ctx context.Context) (Selection, error) { return s.selectLocal(ctx, f) },
 		Member: func(ctx context.Context, id string) (Selection, error) {
-			return selectAtPeer(ctx, s.cfg.Cluster, id, path)
+			return selectAtPeer(ctx, s.cfg.Cluster, id, f.Params())
 		},
 		Region: func(ctx context.Context, name string) (Selection, error) {
-			return selectAtPeer(ctx, s.otherRegions(), name, path+"&scope=region")
+			params := f.Params()
+			params.Set("scope", string(fanout.Region))
+			return selectAtPeer(ctx, s.otherRegions(), name, params)
 		},
 	})
 	found := mergePages(result.All(), f.query.Limit)
@@ -122,8 +128,11 @@ func (s *Service) unrestored() []SkippedNode {
 }
 
 // selectAtPeer gets a page from a member or a region.
-func selectAtPeer(ctx context.Context, peers fanout.Getter, id, path string) (found Selection, err error) {
-	got, err := fanout.GetJSON[PeerPage](peers, path)(ctx, id)
+func selectAtPeer(ctx context.Context, peers fanout.Getter, id string, params url.Values) (found Selection, err error) {
+	got, err := fanout.GetJSON[PeerPage](peers, "/jobs?"+params.Encode())(ctx, id)
+	if errors.Is(err, fanout.ErrRejected) && params.Has("unsuccessful") {
+		return selectUnsuccessfulV0130(ctx, peers, id, params)
+	}
 	if err != nil {
 		return found, err
 	}
@@ -136,5 +145,19 @@ func selectAtPeer(ctx context.Context, peers fanout.Getter, id, path string) (fo
 		found.Jobs = append(found.Jobs, Selected{jobID, v})
 	}
 	found.Next, err = parseCursor(got.NextCursor)
+	return found, err
+}
+
+// selectUnsuccessfulV0130 applies the parameter unsuccessful for a peer of v0.13.0, which rejects it.
+func selectUnsuccessfulV0130(
+	ctx context.Context, peers fanout.Getter, id string, params url.Values,
+) (Selection, error) {
+	params = maps.Clone(params)
+	params.Del("unsuccessful")
+	params.Set("limit", strconv.Itoa(MaxLimit))
+	found, err := selectAtPeer(ctx, peers, id, params)
+	found.Jobs = slices.DeleteFunc(found.Jobs, func(j Selected) bool {
+		return !isUnsuccessful(j.Summary.Status, j.Summary.ResponseStatus, j.Summary.BatchID != "")
+	})
 	return found, err
 }

@@ -3,6 +3,7 @@ package fleetjobs
 import (
 	"context"
 	"errors"
+	"net/url"
 	"slices"
 	"time"
 
@@ -49,13 +50,13 @@ func (s *Service) withMovedJobs(ctx context.Context, f Filter, own Selection) Se
 	defer cancel()
 	result := fanout.Result[Selection]{Self: own}
 	result.Regions, _ = exchange.AskAll(exchange.List{IDs: regions}, func(region string) (Selection, error) {
-		return s.selectMovedTo(ctx, region, "/jobs?"+params.Encode()), nil
+		return s.selectMovedTo(ctx, region, params), nil
 	})
 	return mergePages(result.All(), f.query.Limit)
 }
 
-func (s *Service) selectMovedTo(ctx context.Context, region, path string) Selection {
-	found, err := selectAtPeer(ctx, s.otherRegions(), region, path)
+func (s *Service) selectMovedTo(ctx context.Context, region string, params url.Values) Selection {
+	found, err := selectAtPeer(ctx, s.otherRegions(), region, params)
 	ours, theirs := s.cfg.Moves.Tags(region)
 	found.Jobs = slices.DeleteFunc(found.Jobs, func(j Selected) bool {
 		tag := j.ID.NodeTag()

@@ -166,7 +166,7 @@ func (d Digest) MayMatch(q *store.Query) bool {
 	return (q.Status == "" || q.Status == d.status()) && (q.Webhook == "" || q.Webhook == d.webhook()) &&
 		(h.MaxStatus == 0 || h.MinStatus <= d.latestStatus() && d.latestStatus() <= h.MaxStatus) &&
 		(ended == 0 || ended >= h.Since && (h.Until == 0 || ended < h.Until)) &&
-		(!h.Redrivable || d[atFlags]&flagRedriven == 0) &&
+		(!h.Redrivable || d[atFlags]&flagRedriven == 0) && (!h.Unsuccessful || d.Unsuccessful()) &&
 		hasPrefix(d[atText:keyAt], start(h.Reason, maxReason)) && hasPrefix(d[keyAt:], start(h.KeyPrefix, maxKey)) &&
 		d.mayHave(0, q.Target) && d.mayHave(1, h.Receiver) && d.mayHave(2, h.OrderKey)
 }

@@ -13,7 +13,8 @@ func Filters(q store.Query) bool {
 
 // OnlyEnded reports whether no queued job matches q, so that a store need not read its backlog.
 func OnlyEnded(q store.Query) bool {
-	return q.Status.Ended() || q.Webhook != "" && q.Webhook != job.WebhookNone || q.Hints.Reason != "" || q.Hints.Redrivable
+	return q.Status.Ended() || (q.Webhook != "" && q.Webhook != job.WebhookNone) ||
+		q.Hints.Reason != "" || q.Hints.Redrivable || q.Hints.Unsuccessful
 }
 
 // OnlyBacklog reports whether no finished job matches q.
@@ -23,5 +24,5 @@ func OnlyBacklog(q store.Query) bool {
 
 // OnlyUnsuccessful reports whether every ended job that matches q is Digest.Unsuccessful.
 func OnlyUnsuccessful(q store.Query) bool {
-	return q.Status == job.Failed || q.Webhook.Owable() || q.Hints.MinStatus >= 300
+	return q.Status == job.Failed || q.Webhook.Owable() || q.Hints.MinStatus >= 300 || q.Hints.Unsuccessful
 }

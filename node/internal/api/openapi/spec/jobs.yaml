@@ -47,6 +47,7 @@ paths:
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
+        - {$ref: "#/components/parameters/Unsuccessful"}
         - {$ref: "#/components/parameters/Scope"}
         - {$ref: "#/components/parameters/Cursor"}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 50}}
@@ -79,6 +80,7 @@ paths:
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
+        - {$ref: "#/components/parameters/Unsuccessful"}
         - {$ref: "#/components/parameters/Scope"}
         - {$ref: "#/components/parameters/Cursor"}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
@@ -114,6 +116,7 @@ paths:
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
+        - {$ref: "#/components/parameters/Unsuccessful"}
         - {$ref: "#/components/parameters/Scope"}
         - {$ref: "#/components/parameters/Cursor"}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
@@ -243,6 +246,11 @@ components:
       name: redrivable
       in: query
       description: Selects the finished jobs that have their request and were not redriven, except reruns that completed with a 2xx, a 3xx, or a 404 or 410 to a DELETE. Cancelled jobs match only if `reason` selects them.
+      schema: {type: boolean, enum: [true]}
+    Unsuccessful:
+      name: unsuccessful
+      in: query
+      description: Selects the jobs that have failed, and those that have completed with a 4xx or a 5xx, or as a line of a batch with a 3xx.
       schema: {type: boolean, enum: [true]}
     Scope:
       name: scope

@@ -33,7 +33,7 @@ paths:
       tags: [jobs]
       summary: Redrive the finished jobs that match a filter
       description: >-
-        Without `status` and `response_status`, the filter selects failed jobs. It always implies `redrivable`.
+        Without `status`, `response_status` and `unsuccessful`, the filter selects failed jobs. It always implies `redrivable`.
         A body with `headers` needs `target`.
         It skips a route's call whose credentials were not stored, unless `headers` has them.
         Without `user_id`, the request needs an admin token or a user token.
@@ -51,6 +51,7 @@ paths:
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
+        - {$ref: "#/components/parameters/Unsuccessful"}
         - name: again
           in: query
           description: Lets a filter with `webhook` select completed jobs. It needs `webhook`, and redrives no job twice.

@@ -69,6 +69,7 @@ paths:
         - {$ref: "#/components/parameters/Since"}
         - {$ref: "#/components/parameters/Until"}
         - {$ref: "#/components/parameters/Redrivable"}
+        - {$ref: "#/components/parameters/Unsuccessful"}
         - {$ref: "#/components/parameters/Scope"}
         - {$ref: "#/components/parameters/Cursor"}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
