@@ -70,7 +70,7 @@ func TestCancelABadBatchAndRedriveAnotherInTwoRegions(t *testing.T) {
 	p.visit("#/jobs?key_prefix=invoice-")
 	p.see("This page may be incomplete")
 	ams[0].stop()
-	p.act("Cancel jobs", "This affects 30 jobs in all regions.", "Not counted: region ams")
+	p.act("Cancel jobs", "This affects 30 jobs on the nodes that have responded.", "Not counted: region ams")
 	p.confirm("30 jobs cancelled on the nodes that have responded.", "Not reached: region ams", "The change is stored")
 	p.inspect("not-reached", "#/jobs?key_prefix=invoice-")
 }
@@ -92,8 +92,8 @@ func TestAnActionKeepsToTheFormAndToTheJobsThatItHasCounted(t *testing.T) {
 
 	for fragment, want := range map[string]string{
 		"#/jobs?key_prefix=good-":   "Cancel jobs",
-		"#/jobs?reason=cancelled":   "Redrive failed jobs",
-		"#/jobs?status=failed":      "", // a redrive skips cancelled jobs
+		"#/jobs?reason=cancelled":   "Redrive failed jobs,Delete jobs",
+		"#/jobs?status=failed":      "Delete jobs", // a redrive skips cancelled jobs
 		"#/jobs?min_seconds=0.0001": "",
 	} {
 		p.visit("#/missing")
@@ -137,7 +137,8 @@ func TestAnActionAfterAnIncompleteCountSparesLaterJobsAndKeepsItsScope(t *testin
 	p.see("in all regions")
 	ams[0].stop()
 	ams[1].stop()
-	p.act("Cancel jobs", "This affects 10 jobs in all regions.", "Not counted: region ams", "every unfinished job")
+	p.act("Cancel jobs", "This affects 10 jobs on the nodes that have responded.", "Not counted: region ams",
+		"every unfinished job")
 	ord[0].submitAsMany(1, delayed("late-"))
 	p.confirm("Not reached: region ams")
 	const want = "10 jobs cancelled on the nodes that have responded."

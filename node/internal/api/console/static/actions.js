@@ -9,7 +9,7 @@ const aimMS = 3000;
 let toastTimer;
 
 /** Shows the result of an action. A warning or a failure stays for longer. */
-function toast(tone, title, ...text) {
+export function toast(tone, title, ...text) {
   const element = document.getElementById("toast");
   render(element, notice(tone, title, text));
   clearTimeout(toastTimer);

@@ -43,6 +43,9 @@ export const remove = (path) => request("DELETE", path);
 export const removeUser = (id, host) =>
   request("DELETE", `users/${encodeURIComponent(id)}${query({ host })}`, undefined, "json", changeTimeoutMS);
 
+/** Deletes one page of the jobs that match a filter. */
+export const removePage = (path, filter) => request("DELETE", path + query(filter), undefined, "json", changeTimeoutMS);
+
 /** Changes one page of the jobs that match a filter. */
 export const postPage = (path, filter, body) =>
   request("POST", path + query(filter), JSON.stringify(body), "json", changeTimeoutMS);
@@ -53,8 +56,14 @@ const tokenHeader = () => (token.get() ? { "X-Aqueduct-Token": token.get() } : {
 
 /** Saves a response as a file. It fails, and saves nothing, if the response is cut off or check throws for its Blob. */
 export async function download(path, filename, check) {
-  const blob = await request("GET", path, undefined, "blob");
+  const blob = await request("GET", path, undefined, "blob").catch((error) => {
+    throw error.status === 0 ? new Error(error.message) : error; // it has changed nothing, so its outcome is known
+  });
   await check?.(blob);
+  save(blob, filename);
+}
+
+export function save(blob, filename) {
   const url = URL.createObjectURL(blob);
   Object.assign(document.createElement("a"), { href: url, download: filename }).click();
   setTimeout(URL.revokeObjectURL, timeoutMS, url);

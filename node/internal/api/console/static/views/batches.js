@@ -15,12 +15,14 @@ const maxUserCharacters = 16;
 const tones = { in_progress: "info", cancelling: "warn", completed: "good", cancelled: "neutral", expired: "warn", failed: "bad" };
 
 export const title = "Batches";
+export const fixedScope = "Each region keeps its own batches, and this page has those of this region.";
 
-export async function load({ parameters: { user_id, route, status, after } }) {
+export async function load({ parameters: { id, user_id, route, status, after } }) {
   try {
+    if (id) return { data: [await get(`batches/${encodeURIComponent(id)}`)] };
     return await get("batches", { user_id, route: route?.trim(), status, after, limit: pageSize });
   } catch (error) {
-    if (error.status !== 400 && error.status !== 403) throw error;
+    if (![400, 403, 404].includes(error.status)) throw error;
     return { error };
   }
 }
@@ -30,7 +32,7 @@ export const isLive = ({ error }) => !error;
 export function view(page, { parameters, stats }) {
   return [
     heading(title, "Files of requests that run through a route, newest first."),
-    filters("batches",
+    parameters.id ? h("p", {}, link(href("batches"), "Show all batches")) : filters("batches",
       field("User ID", { name: "user_id", value: parameters.user_id ?? "" }),
       field("Route", { name: "route", value: parameters.route ?? "" }),
       choice("Status", "status", Object.keys(tones), parameters.status)),
@@ -58,11 +60,13 @@ const finished = ({ request_counts: { completed, failed } }) => completed + fail
 /** Counts the lines without a result, as aquifer batch does. A response with status 200 may hold an error. */
 const failures = (batch) => batch.request_counts.failed + (batch.aquifer.failed_responses ?? 0);
 const isRunning = ({ status }) => status === "in_progress" || status === "cancelling";
+/** The idempotency key of a line's job starts with the batch's ID. */
+const linesOf = (batch, status) => href("jobs", { user_id: batch.aquifer.user_id, key_prefix: `${batch.id}/`, status });
 
 function summary(batch) {
   const problem = problemOf(batch);
   return [
-    h("span", { title: batch.id }, code(`…${batch.id.slice(-10)}`)), " ", batch.aquifer.route,
+    h("a", { title: batch.id, href: linesOf(batch) }, code(`…${batch.id.slice(-10)}`)), " ", batch.aquifer.route,
     clip(note(visible(batch.model ?? batch.endpoint))),
     problem && h("span", { title: problem }, clip(note(problem))),
   ];
@@ -86,11 +90,16 @@ function status(batch) {
 }
 
 function progress(batch) {
-  const { total } = batch.request_counts;
+  const { total, failed } = batch.request_counts;
   if (total === 0) return muted("–");
   const succeeded = finished(batch) - failures(batch);
-  const others = `${count(failures(batch))} ${batch.cancelling_at ? "cancelled or failed" : "failed"}`;
-  return [meter(succeeded, total), `${count(succeeded)} of ${count(total)} succeeded`, note(failures(batch) > 0 && others)];
+  const failedLines = link(linesOf(batch, "unsuccessful"),
+    `${count(failed)} ${batch.cancelling_at ? "cancelled or failed" : "failed"}`);
+  const inBody = batch.aquifer.failed_responses; // only the batch judges a 2xx, so no filter selects these jobs
+  return [
+    meter(succeeded, total), `${count(succeeded)} of ${count(total)} succeeded`,
+    note(failed > 0 && failedLines), note(inBody > 0 && `${count(inBody)} failed with a 2xx; see Download`),
+  ];
 }
 
 const columns = (now) => [
@@ -125,9 +134,17 @@ function confirmCancel({ id }) {
 function confirmDelete(batch) {
   openDialog({
     title: "Delete this batch?",
-    text: `The node deletes ${batch.id} and its ${plural(finished(batch), "result")} for good.`,
+    text: `The node deletes ${batch.id} and its ${plural(finished(batch), "result")} for good. `
+      + "Its input file stays until it expires, unless you delete it too.",
+    fields: h("label", {}, h("span", {}, h("input", { type: "checkbox", name: "input" }),
+      " Also delete the input file ", code(batch.input_file_id))),
     submit: "Delete",
     danger: true,
-    action: () => remove(`batches/${batch.id}`).then(() => "The batch is deleted."),
+    action: async ({ input }) => {
+      // The file goes first, because no page leads to it without its batch. It may be gone already.
+      if (input) await remove(`files/${batch.input_file_id}`).catch((error) => error.status === 404 || Promise.reject(error));
+      await remove(`batches/${batch.id}`);
+      return input ? "The batch and its input file are deleted." : "The batch is deleted.";
+    },
   });
 }

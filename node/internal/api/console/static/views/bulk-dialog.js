@@ -13,10 +13,18 @@ const labels = {
   response_status: "Response", group: "Group",
 };
 
-/** Returns the parameters of the job list that the node can filter by. */
+// The list's choices of status that are no status of the API.
+const statusFilters = {
+  unsuccessful: { status: undefined, unsuccessful: true },
+  refused: { status: "completed", unsuccessful: true },
+  cancelled: { status: "failed", reason: "cancelled" },
+};
+
+/** Returns the node's filter for the parameters of the job list. */
 export function filterOf(parameters) {
   const values = { ...parameters, target: parameters.target?.trim(), receiver: parameters.receiver?.trim() };
-  return Object.fromEntries(Object.keys(labels).filter((name) => values[name]).map((name) => [name, values[name]]));
+  const given = Object.keys(labels).filter((name) => values[name]).map((name) => [name, values[name]]);
+  return { ...Object.fromEntries(given), ...statusFilters[values.status] };
 }
 
 /** Returns the time that the filter until compares. It is NaN for a finished job without progress. */
@@ -50,8 +58,12 @@ async function eachPage(dialog, next) {
 
 const age = (unixMS) => h("strong", { title: time(unixMS) }, ago(nodeTime() - unixMS));
 
-/** Counts the jobs of a filter. until keeps a later request from the jobs that arrive after the count. */
-async function countJobs(dialog, filter, status) {
+/**
+ * Counts the jobs of a filter, apart from those that the action spares. until keeps a later request from the jobs that
+ * arrive after the count.
+ */
+async function countJobs(dialog, { spares }, filter, status) {
+  const spared = new Set();
   const ids = new Set();
   let latest = 0;
   let oldest = Infinity;
@@ -59,20 +71,24 @@ async function countJobs(dialog, filter, status) {
   render(status, "Counting…");
   const skipped = await eachPage(dialog, async (cursor) => {
     const page = await get("jobs", { ...filter, cursor, limit: pageSize });
-    for (const job of page.jobs) ids.add(job.job_id);
-    lines += page.jobs.filter((job) => job.batch_id).length;
-    latest = Math.max(latest, ...page.jobs.map(changedAt));
-    oldest = Math.min(oldest, ...page.jobs.map((job) => job.created_at));
+    for (const job of page.jobs) (spares?.(job) ? spared : ids).add(job.job_id);
+    const jobs = page.jobs.filter((job) => ids.has(job.job_id));
+    lines += jobs.filter((job) => job.batch_id).length;
+    latest = Math.max(latest, ...jobs.map(changedAt));
+    oldest = Math.min(oldest, ...jobs.map((job) => job.created_at));
     render(status, `Counting… ${count(ids.size)} so far.`);
     return page;
   });
   const afterCounted = latest + 1 || nodeTime() + 1000;
   const until = filter.until ?? (skipped ? Math.max(afterCounted, nodeTime()) : afterCounted);
-  return { ids, lines, oldest, skipped, until };
+  return { ids, spared, lines, oldest, skipped, until };
 }
 
-const describe = ({ ids, lines, oldest }, noun, where) => [
-  "This affects ", h("strong", {}, `${plural(ids.size, noun)} ${where}`), ".",
+const reached = (where, skipped) => (skipped ? "on the nodes that have responded" : where);
+
+const describe = ({ ids, spared, lines, oldest, skipped }, noun, where) => [
+  "This affects ", h("strong", {}, `${plural(ids.size, noun)} ${reached(where, skipped)}`), ".",
+  spared.size > 0 && ` It leaves ${count(spared.size)} more that match.`,
   ids.size > 0 && [" The oldest job was accepted ", age(oldest), "."],
   lines > 0 && ` That includes lines of batches (${count(lines)}).`,
 ];
@@ -88,7 +104,9 @@ function describeSkipped(skipped, { operation_id: stored, may_still_run: mayRun 
  * Changes at most total jobs, and returns the message for a complete success. An action that the node stores for absent
  * nodes goes on to its last page, which does that.
  */
-async function changeJobs(dialog, { noun, verb, path, list, stored }, { filter, body, total, where }) {
+async function changeJobs(dialog, action, { filter, body, counted, where }) {
+  const { noun, verb, path, list, stored, spares, send = postPage } = action;
+  const total = counted.ids.size;
   const status = dialog.querySelector("[role=status]");
   let done = 0;
   let kept = 0;
@@ -98,19 +116,20 @@ async function changeJobs(dialog, { noun, verb, path, list, stored }, { filter, 
   try {
     skipped = await eachPage(dialog, async (cursor) => {
       render(status, meter(done, total), `${count(done)} of ${count(total)} ${verb}. Close to stop.`);
-      const limit = done < total ? Math.min(pageSize, total - done) : pageSize;
-      last = await postPage(path, { ...filter, cursor, limit }, body);
+      const limit = done < total && !spares ? Math.min(pageSize, total - done) : pageSize; // spared jobs fill pages too
+      last = await send(path, { ...filter, cursor, limit }, body);
       done += last[list].length;
-      kept += last.kept ?? 0;
+      kept += spares ? 0 : last.kept ?? 0;
       return done < total || (stored && last.may_still_run) ? last : { ...last, next_cursor: undefined };
     });
   } catch (error) {
     const unknown = error.status === 0;
-    render(status, unknown ? `Between ${count(done)} and ${plural(total, noun)} were ${verb}.` : `${result()} ${where}.`);
+    if (unknown) render(status, `Between ${count(done)} and ${plural(total, noun)} were ${verb}.`);
+    else render(status, done > 0 ? `${result()}.` : describe(counted, noun, where)); // the operator may confirm again
     error.message = unknown ? `The outcome is unknown: ${error.message}. It is safe to repeat.` : `Stopped with ${result()}: ${error.message}`;
     throw error;
   }
-  render(status, `${result()} ${skipped ? "on the nodes that have responded" : where}.`);
+  render(status, `${result()} ${reached(where, skipped)}.`);
   if (last.operation_id && !last.may_still_run) {
     return `${result()}. The change is stored for the absent nodes.`;
   }
@@ -124,14 +143,16 @@ async function changeJobs(dialog, { noun, verb, path, list, stored }, { filter, 
 
 /**
  * Opens the dialog of an action on the jobs of filter, in the scope that where names. The action posts the filter with
- * its parameters to its path, and each page names the changed jobs in its list. body turns its fields into the body.
+ * its parameters to its path, unless it has its own send, and each page names the changed jobs in its list. body turns
+ * its fields into the body. spares tests for a job that the filter selects and the node leaves.
  */
 export async function openBulkDialog(action, filter, where) {
   const { noun, verb, parameters, body } = action;
   const status = h("p", { role: "status" });
   const shown = Object.entries(filterOf(filter)).map(([name, value]) => [labels[name], code(value)]);
-  const selects = Object.keys(filterOf(filter)).some((name) => name !== "status");
-  const state = filter.status === "queued" ? "unfinished" : filter.status;
+  if (filter.unsuccessful) shown.push(["Outcome", code(filter.status === "completed" ? "refused" : "failed or refused")]);
+  const selects = shown.some(([label]) => label !== labels.status);
+  const state = filter.status === "queued" ? "unfinished" : filter.status ?? "finished";
   const everything = !selects && h("p", {}, h("strong", {}, `No filter is set: this is every ${state} job ${where}.`));
   const hasWork = ({ ids, skipped }) => ids.size > 0 || Boolean(action.stored && skipped);
   let counted;
@@ -139,7 +160,7 @@ export async function openBulkDialog(action, filter, where) {
   const apply = async (values) => {
     const confirmed = counted;
     const bounded = { ...filter, until: confirmed.until };
-    counted = await countJobs(dialog, bounded, status).catch((error) => {
+    counted = await countJobs(dialog, action, bounded, status).catch((error) => {
       render(status, describe(confirmed, noun, where));
       throw new Error(`No ${noun} was ${verb}, because the second count failed: ${error.message}`);
     });
@@ -150,7 +171,7 @@ export async function openBulkDialog(action, filter, where) {
     if (!hasWork(counted)) {
       throw new Error(counted.skipped ? `Not reached: ${counted.skipped}` : `No ${noun} is left to be ${verb}.`);
     }
-    const change = { filter: { ...bounded, ...parameters }, body: body?.(values), total: counted.ids.size, where };
+    const change = { filter: { ...bounded, ...parameters }, body: body?.(values), counted, where };
     return changeJobs(dialog, action, change);
   };
   const dialog = openDialog({
@@ -164,7 +185,7 @@ export async function openBulkDialog(action, filter, where) {
   const submit = dialog.querySelector("button:last-child");
   submit.disabled = true;
   try {
-    counted = await countJobs(dialog, filter, status);
+    counted = await countJobs(dialog, action, filter, status);
     render(status, describe(counted, noun, where));
     render(dialog.querySelector(".error"), counted.skipped && `Not counted: ${counted.skipped}`);
     submit.disabled = !hasWork(counted);

@@ -2,11 +2,15 @@
 
 import { openDialog } from "../actions.js";
 import { get, postPage } from "../api.js";
-import { code, facts, missingNodes, notice, tiles } from "../components.js";
+import { code, facts, link, missingNodes, notice, tiles } from "../components.js";
 import { h } from "../dom.js";
 import { count, plural } from "../format.js";
+import { href } from "../router.js";
 
 const path = (group) => `groups/${encodeURIComponent(group)}`;
+
+/** Links to the members of a group of a job's user, and to the jobs after it. */
+export const groupLink = (job, group) => group && link(href("jobs", { user_id: job.user_id, group }), code(group));
 
 /** No group is named like a dot segment, which a browser would resolve to another path. */
 const isName = (group) => Boolean(group) && group !== "." && group !== "..";
@@ -22,16 +26,17 @@ export function groupCounts(counts) {
   return [missingNodes(counts.skipped), tiles(
     ["Members", count(counts.total), "of the group, in all regions"],
     ["Unfinished", count(counts.queued), "waiting or running"],
-    ["Completed", count(counts.completed)],
+    ["Completed", count(counts.completed), "or refused"],
     ["Failed", count(counts.failed), "or cancelled"])];
 }
 
-export function cancelGroupButton({ group, user_id }) {
+export function cancelGroupButton({ group, user_id }, { queued }) {
   const onclick = () => openDialog({
     title: "Cancel this group?",
     text: ["The fleet cancels the jobs after the group, through all later stages, and then its members, whatever the ",
       "other filters are. For an hour, it also cancels each new job that names the group."],
-    fields: facts([["User ID", user_id && code(user_id)], ["Group", code(group)]]),
+    fields: facts([["User ID", user_id && code(user_id)], ["Group", code(group)],
+      ["Unfinished members", queued >= 0 && count(queued)]]),
     submit: "Cancel group",
     danger: true,
     action: async () => {

@@ -7,8 +7,14 @@ import { maskURLs } from "../secrets.js";
 
 export const isFinished = (job) => job.status === "completed" || job.status === "failed";
 
+/** Any response completes a call, a line of a batch or a GET. The node's filter unsuccessful has the same rule. */
+export const isRefused = (job) => job.status === "completed" && job.response_status >= (job.batch_id ? 300 : 400);
+
+export const isDeletable = (job) => isFinished(job) && job.webhook.state !== "pending" && !job.batch_id;
+
 export function statusBadge(job) {
   if (job.reason === "cancelled") return badge("cancelled");
+  if (isRefused(job)) return badge("refused", "bad");
   return badge(isFinished(job) ? job.status : job.progress?.phase ?? job.status);
 }
 

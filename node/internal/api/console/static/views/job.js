@@ -1,25 +1,29 @@
-// The page of one job: why it waits, its attempts and its result, with cancel and redrive.
+// The page of one job: why it waits, its attempts and its result, with cancel, redrive and delete.
 
-import { get, post } from "../api.js";
+import { get, post, remove } from "../api.js";
 import { badge, card, code, empty, facts, heading, link, muted, note, notice, table, tiles } from "../components.js";
 import { h } from "../dom.js";
 import { count, duration, elapsed, plural, time } from "../format.js";
 import { observe } from "../job-events.js";
 import { href, navigate } from "../router.js";
-import { maskHeader, maskURLs } from "../secrets.js";
-import { destination, isFinished, jobButton, statusBadge, statusCode } from "./job-summary.js";
+import { maskURLs } from "../secrets.js";
+import { groupLink } from "./group.js";
+import { headerList, resultCard } from "./job-result.js";
+import { destination, isDeletable, isFinished, isRefused, jobButton, statusBadge, statusCode } from "./job-summary.js";
+import { headersBody, headersField } from "./new-headers.js";
 import { explainReason, reasonWords } from "./wait-reasons.js";
 import { webhookButtons } from "./webhook-actions.js";
 
 const maxPosition = 1000; // stands for every later position too
 const restMS = 3000; // for a finished job, which another operator may redrive
+const polledBytesPerMS = 20; // the start of a decompressed body may have 1 MiB
 
 export const title = "Job";
 export const fixedScope = "A job is found by its ID in all regions.";
 
 export async function load({ id }) {
   try {
-    const job = /^[0-9a-f]{32}$/.test(id) ? await get(`jobs/${id}`) : null;
+    const job = /^[0-9a-f]{32}$/.test(id) ? await get(`jobs/${id}`, { result: "start" }) : null;
     if (job && !isFinished(job)) observe(id);
     return job && { ...job, loadedAt: Date.now() };
   } catch (error) {
@@ -28,8 +32,11 @@ export async function load({ id }) {
   }
 }
 
-export const isLive = (job) =>
-  job !== null && (!isFinished(job) || job.webhook.state === "pending" || Date.now() - job.loadedAt > restMS);
+export function isLive(job) {
+  if (!job || !isFinished(job)) return job !== null;
+  const restForSize = (job.result?.decoded_body?.length ?? 0) / polledBytesPerMS;
+  return Date.now() - job.loadedAt >= Math.max(job.webhook.state === "pending" ? 0 : restMS, restForSize);
+}
 
 export function view(job) {
   if (!job) return empty("Job not found", ["The ID is wrong, or the job has expired or was deleted. ", link(href("jobs"), "List the jobs")]);
@@ -37,12 +44,14 @@ export function view(job) {
     heading([title, " ", statusBadge(job)], code(job.job_id), buttons(job)),
     job.waiting ? waiting(job) : waited(job),
     job.reason && job.reason !== "cancelled" && notice("bad", "Failed:", maskURLs(job.reason)),
+    isRefused(job) && notice("bad", "Refused:", `The target responded with status ${job.response_status}.`),
     (job.progress || job.model) && tiles(...timeTiles(job), ...modelTiles(job)),
-    h("div", { class: "columns" }, card({ title: "Request" }, request(job)), card({ title: "Request headers" }, headers(job.headers))),
+    h("div", { class: "columns" },
+      card({ title: "Request" }, request(job)), card({ title: "Request headers" }, headerList(job.headers))),
     card({ title: "Attempts" }, job.attempts.length > 0
       ? table(attemptColumns, job.attempts, (attempt) => attempt.number)
       : h("p", { class: "muted" }, "No attempt has ended.")),
-    job.result?.response_status > 0 && response(job.result),
+    job.result?.response_status > 0 && resultCard(job),
   ];
 }
 
@@ -74,7 +83,6 @@ function waited({ progress: p }) {
 }
 
 const jobLink = (id) => id && link(href(`jobs/${id}`), code(id));
-const groupLink = (job, group) => group && link(href("jobs", { user_id: job.user_id, group }), code(group));
 
 function waiting({ progress, waiting: { for: coarseReason, position, eta_ms: eta, waits_for: current } }) {
   const reason = progress?.wait_reason ?? coarseReason;
@@ -98,16 +106,29 @@ function buttons(job) {
     text: [job.redriven_as && "The job has been redriven already, and each press runs it once more, even if its response is lost. ", "The node sends the same request as a new job, which takes over the idempotency key.",
       job.batch_id && " Its batch keeps the first result, and does not get the new one."],
     submit: job.redriven_as ? "Redrive again" : "Redrive",
-    action: async () => {
-      const rerun = await post(`${path}/redrive${job.redriven_as ? "?again=true" : ""}`);
+    fields: headersField,
+    action: async ({ headers }) => {
+      const rerun = await post(`${path}/redrive${job.redriven_as ? "?again=true" : ""}`, headersBody("headers", headers));
       navigate(`jobs/${rerun.job_id}`);
       return rerun.duplicate ? "The job was redriven before. This is its rerun." : "Created a new job.";
+    },
+  };
+  const deletion = {
+    title: "Delete this job?",
+    text: "All nodes delete the job with its result and its credentials, for good. Its idempotency key is free again.",
+    submit: "Delete job",
+    danger: true,
+    action: async () => {
+      await remove(path);
+      navigate("jobs");
+      return "Deleted the job.";
     },
   };
   const dialog = isFinished(job) ? redrive : cancel;
   return [
     ...webhookButtons(job),
     (dialog === cancel || !job.request_withheld) && jobButton(job, dialog),
+    isDeletable(job) && jobButton(job, deletion),
   ];
 }
 
@@ -126,19 +147,14 @@ function request(job) {
     ["Max retries", job.max_retries < 0 ? "unlimited" : job.max_retries],
     ["Cost", job.cost],
     ["Priority", job.priority],
-    ["Batch", job.batch_id && code(job.batch_id)],
+    ["Batch", job.batch_id && link(href("batches", { id: job.batch_id }), code(job.batch_id))],
     ["Redrive", job.request_withheld && isFinished(job) && "Not possible: its request was not stored."],
     ["Redrive of", jobLink(job.redrive_of)],
-    ["Final URL", job.final_url],
+    ["Final URL", job.final_url && maskURLs(job.final_url)],
     ["Redriven as", jobLink(job.redriven_as)],
     ["Webhook", maskURLs(job.webhook_url)],
     ["Delivery", state !== "none" && [badge(state), attempts > 0 && muted(` ${plural(attempts, "attempt")}, last ${error ?? status}`)]],
   ]);
-}
-
-function headers(values) {
-  const pairs = Object.entries(values ?? {}).sort().map(([name, value]) => [name, code(maskHeader(name, value))]);
-  return pairs.length > 0 ? facts(pairs) : h("p", { class: "muted" }, "No headers.");
 }
 
 const attemptColumns = [
@@ -155,16 +171,3 @@ const attemptColumns = [
     cell: (a) => [a.retry_wait_ms ? duration(a.retry_wait_ms) : muted("–"), note(a.retry_after && `Retry-After: ${a.retry_after}`)],
   },
 ];
-
-function response(result) {
-  const body = result.decoded_body ?? result.body;
-  const carrier = result.headers?.["X-Aquifer-Cluster-Carrier"];
-  const start = carrier ? `${carrier} carried this stream, so only its start is stored.` : "The stored body is truncated.";
-  const truncated = body ? start : "The node has not kept the body.";
-  const footer = [
-    result.decoded_body ? "The body is shown decompressed." : result.body_encoding && "The body is shown in base64.",
-    result.body_truncated ? truncated : result.decoded_truncated && "Only its start is shown.",
-  ].filter(Boolean).join(" ");
-  return card({ title: "Response", aside: statusCode(result.response_status), footer },
-    headers(result.headers), body && h("pre", { class: "body", tabindex: 0 }, body));
-}

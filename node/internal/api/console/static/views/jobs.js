@@ -9,8 +9,8 @@ import { href, navigate } from "../router.js";
 import { inScope, scope } from "../scope.js";
 import { maskURLs } from "../secrets.js";
 import { filterOf } from "./bulk-dialog.js";
-import { cancelGroupButton, groupCounts, loadGroup } from "./group.js";
-import { bulkButtons } from "./job-actions.js";
+import { cancelGroupButton, groupCounts, groupLink, loadGroup } from "./group.js";
+import { bulkButtons, statusNames } from "./job-actions.js";
 import { destination, shortUser, statusBadge, statusCode } from "./job-summary.js";
 import { reasonName } from "./wait-reasons.js";
 
@@ -18,6 +18,8 @@ const pageSize = 50;
 const largestPage = 200;
 // The node examines a bounded number of jobs for each request, so a filter may need several requests to fill a page.
 const maxRequests = 10;
+const shownDigits = 10; // of a job's ID
+const statuses = ["queued", "completed", "unsuccessful", "failed", "refused", "cancelled"];
 
 export const title = "Jobs";
 
@@ -40,7 +42,8 @@ export const isLive = ({ error, restUntil }) => !error && Date.now() >= restUnti
 /** Rows must not move away under the mouse or a selection. */
 const isBeingRead = () => (matchMedia("(hover: hover)").matches && document.querySelector("tbody:hover") !== null) || !getSelection().isCollapsed;
 
-async function search(parameters, reach = scope()) {
+/** Returns a page of the list. The node cannot filter by duration or by idEnd, the end of an ID. */
+async function search(parameters, reach = scope(), idEnd = "") {
   const filter = filterOf(parameters);
   const minMS = 1000 * Number(parameters.min_seconds) || 0;
   const jobs = [];
@@ -49,15 +52,15 @@ async function search(parameters, reach = scope()) {
   let leftOut;
   try {
     for (let i = 0; i < maxRequests; i++) {
-      const limit = minMS ? largestPage : pageSize - jobs.length;
+      const limit = minMS || idEnd ? largestPage : pageSize - jobs.length;
       const page = await get("jobs", { scope: reach, ...filter, cursor, limit });
       leftOut = page.left_out;
       // One user's jobs come from all regions, unless the operator has chosen one.
-      if (leftOut && filter.user_id && reach !== scope("fleet")) return search(parameters, "fleet");
-      jobs.push(...page.jobs.filter((job) => (job.progress?.elapsed_ms ?? 0) >= minMS));
+      if (leftOut && filter.user_id && reach !== scope("fleet")) return search(parameters, "fleet", idEnd);
+      jobs.push(...page.jobs.filter((job) => (job.progress?.elapsed_ms ?? 0) >= minMS && job.job_id.endsWith(idEnd)));
       for (const node of page.skipped_nodes ?? []) skipped.add(node.node_id);
       cursor = page.next_cursor;
-      if (!cursor || jobs.length >= pageSize) break;
+      if (!cursor || jobs.length >= (idEnd ? 1 : pageSize)) break;
     }
   } catch (error) {
     if (error.status !== 400 && error.status !== 403) throw error;
@@ -73,9 +76,9 @@ export function view(data, { parameters, stats }) {
   const where = whose + (data.left_out || data.scope === "fleet" ? inScope(data.scope) : local);
   return [
     heading(title, `The jobs and calls ${where}, newest first. ${isBeingRead() ? "Updates are paused." : "The list updates itself."}`,
-      data.group && cancelGroupButton(parameters),
+      data.group && cancelGroupButton(parameters, data.group),
       bulkButtons(data, parameters, where),
-      h("button", { onclick: openByID }, "Open by ID")),
+      h("button", { onclick: () => openByID(data.jobs, parameters) }, "Open by ID")),
     missingNodes(data.scope === "fleet" ? data.skipped.concat(data.left_out ?? []) : data.skipped),
     data.group ? groupCounts(data.group) : stats.started_at && !data.clustered && counts(stats),
     filters("jobs",
@@ -87,7 +90,7 @@ export function view(data, { parameters, stats }) {
       field("Reason starts with", { name: "reason", value: parameters.reason, placeholder: "such as cancelled" }),
       field("Response", { name: "response_status", value: parameters.response_status, placeholder: "401 or 5xx" }),
       field("Took at least", { name: "min_seconds", type: "number", min: 0, step: "any", value: parameters.min_seconds ?? "", placeholder: "seconds" }),
-      choice("Status", "status", ["queued", "completed", "failed"], parameters.status, { queued: "waiting or running" }),
+      choice("Status", "status", statuses, parameters.status, { ...statusNames, completed: "completed or refused" }),
       choice("Webhook", "webhook", ["none", "pending", "delivered", "rejected", "failed", "skipped"], parameters.webhook),
       (parameters.receiver || parameters.webhook)
         && field("Receiver", { name: "receiver", value: parameters.receiver })),
@@ -102,12 +105,16 @@ function counts(stats) {
   return tiles(
     ["Waiting", count(Math.max(stats.backlog - stats.in_flight, 0)), stats.delayed > 0 ? `and ${count(stats.delayed)} delayed` : "on this node"],
     ["Running", count(stats.in_flight), "on this node"],
-    ["Completed", count(stats.completed), "since start"],
+    ["Completed", count(stats.completed), "or refused, since start"],
     ["Failed", count(stats.failed), "since start"],
     ["Cancelled", count(stats.cancelled), "since start"]);
 }
 
 function results({ jobs, cursor, error }, parameters, now) {
+  if (error?.status === 403 && parameters.user_id) {
+    return empty("This token cannot list that user's jobs", [`The node responded: ${error.message}. `,
+      link(href("jobs"), "Clear the filters")]);
+  }
   if (error?.status === 403) return empty("Enter a user ID", "Listing the jobs of all users needs an admin token.");
   if (error) return empty("The filter is not valid", error.message);
   const pageLink = (label, to) => h("a", { class: "button", href: href("jobs", { ...parameters, cursor: to }) }, label);
@@ -133,7 +140,9 @@ function servedBy({ model, pool_id: pool, progress }) {
 
 export function request(job) {
   const key = !job.request_withheld && job.idempotent_key && `key ${job.idempotent_key}`;
-  const notes = [key, servedBy(job), job.reason && maskURLs(job.reason)].filter(Boolean);
+  const groups = (job.group || job.after)
+    && [job.group && ["group ", groupLink(job, job.group), " "], job.after && ["after ", groupLink(job, job.after)]];
+  const notes = [key, groups, servedBy(job), job.reason && maskURLs(job.reason)].filter(Boolean);
   return [clip(destination(job)), notes.map((text) => clip(note(text)))];
 }
 
@@ -145,7 +154,7 @@ export const took = ({ progress }) => (progress ? elapsed(progress.elapsed_ms) :
 const webhookBadge = ({ webhook }) => (webhook.state === "none" ? muted("–") : badge(webhook.state));
 
 const columns = (now, jobs) => [
-  { label: "Job", kind: "short wide", cell: (job) => link(href(`jobs/${job.job_id}`), code(`…${job.job_id.slice(-10)}`)) },
+  { label: "Job", kind: "short wide", cell: (job) => link(href(`jobs/${job.job_id}`), code(`…${job.job_id.slice(-shownDigits)}`)) },
   { label: "Request", kind: "wide", cell: request },
   { label: "User", cell: (job) => h("a", { title: job.user_id, href: href("user", { user_id: job.user_id }) }, clip(shortUser(job.user_id))) },
   jobs.some((job) => job.region) && { label: "Region", kind: "short", cell: (job) => job.region },
@@ -157,12 +166,23 @@ const columns = (now, jobs) => [
   { label: "Accepted", kind: "number", cell: (job) => h("span", { title: time(job.created_at) }, ago(now - job.created_at)) },
 ].filter(Boolean);
 
-function openByID() {
+function openByID(listed, { user_id }) {
+  const complete = async (end) => {
+    const job = listed.find(({ job_id: id }) => id.endsWith(end)) ?? (await search({ user_id }, "fleet", end)).jobs[0];
+    if (job) return job.job_id;
+    throw new Error(`No listed or recent job has an ID that ends in ${end}. Enter all 32 digits.`);
+  };
   openDialog({
     title: "Open a job",
-    text: "In a cluster, the node also finds the jobs of other members.",
-    fields: field("Job ID", { name: "id", required: true, pattern: "\\s*[0-9a-f]{32}\\s*", title: "32 hexadecimal digits" }),
+    text: "A whole ID finds a job on any node. The digits that the list shows find a listed or recent job.",
+    fields: field("Job ID", {
+      name: "id", required: true, pattern: `\\s*…?[0-9a-f]{${shownDigits},32}\\s*`,
+      title: `32 hexadecimal digits, or the last ${shownDigits}`,
+    }),
     submit: "Open",
-    action: ({ id }) => navigate(`jobs/${id.trim()}`),
+    action: async ({ id }) => {
+      const digits = id.replace("…", "").trim();
+      navigate(`jobs/${digits.length === 32 ? digits : await complete(digits)}`);
+    },
   });
 }

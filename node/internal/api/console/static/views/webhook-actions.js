@@ -3,6 +3,7 @@
 import { post } from "../api.js";
 import { field } from "../components.js";
 import { jobButton } from "./job-summary.js";
+import { headersBody } from "./new-headers.js";
 
 const redeliverText = "The node sends the stored result, and runs no job again. A pending webhook skips its backoff.";
 const dropText = "A dropped webhook becomes failed, and can be redelivered until its job expires.";
@@ -11,10 +12,7 @@ const headerField = () => field("New header", { name: "header", placeholder: "Au
 
 const hostField = () => field("Host of the session", { name: "host", placeholder: "app.example.com", required: true, autocomplete: "off" });
 
-function headerChanges(header = "") {
-  const colon = header.indexOf(":");
-  return header ? { webhook_headers: { [header.slice(0, colon).trim()]: header.slice(colon + 1).trim() } } : undefined;
-}
+const headerChanges = (header) => headersBody("webhook_headers", header);
 
 const isUndelivered = (state) => ["pending", "failed", "rejected"].includes(state);
 
@@ -40,7 +38,7 @@ export function webhookListActions(state, receiver) {
       title: `Send the ${state} webhooks that match?`,
       text: [redeliverText, !receiver && " To set a new header, filter by receiver."],
       submit: "Redeliver webhooks", verb: "queued", noun: "webhook", path: "webhooks/redrive", list: "queued", affects,
-      fields: receiver && headerField(), body: ({ header = "" }) => headerChanges(header),
+      fields: receiver && headerField(), body: ({ header }) => headerChanges(header),
     },
     state === "pending" && {
       title: "Drop the pending webhooks that match?", text: dropText, submit: "Drop webhooks", danger: true,
