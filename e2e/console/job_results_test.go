@@ -106,7 +106,7 @@ func TestLargeResultsAreSavedWholeFromAnotherRegion(t *testing.T) {
 	p := openConsole(ord[0], "#/jobs")
 	p.see("Enter a token")
 	p.keys("example-user-token\r")
-	p.see("4 jobs")
+	p.see("No job matches in this region")
 	p.inspect("pdf-result", "#/jobs/"+report, "The body is not text", "/report?key_id=••••••")
 	if strings.Contains(p.text(), "hunter2") {
 		t.Errorf("the page shows a secret of the final URL:\n%s", p.text())

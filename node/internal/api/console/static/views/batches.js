@@ -66,7 +66,8 @@ const linesOf = (batch, status) => href("jobs", { user_id: batch.aquifer.user_id
 function summary(batch) {
   const problem = problemOf(batch);
   return [
-    h("a", { title: batch.id, href: linesOf(batch) }, code(`…${batch.id.slice(-10)}`)), " ", batch.aquifer.route,
+    h("a", { title: batch.id, href: linesOf(batch) }, code(`…${batch.id.slice(-10)}`)),
+    " ", batch.aquifer.route,
     clip(note(visible(batch.model ?? batch.endpoint))),
     problem && h("span", { title: problem }, clip(note(problem))),
   ];
@@ -142,7 +143,8 @@ function confirmDelete(batch) {
     danger: true,
     action: async ({ input }) => {
       // The file goes first, because no page leads to it without its batch. It may be gone already.
-      if (input) await remove(`files/${batch.input_file_id}`).catch((error) => error.status === 404 || Promise.reject(error));
+      const unlessGone = (error) => error.status === 404 || Promise.reject(error);
+      if (input) await remove(`files/${batch.input_file_id}`).catch(unlessGone);
       await remove(`batches/${batch.id}`);
       return input ? "The batch and its input file are deleted." : "The batch is deleted.";
     },

@@ -150,7 +150,8 @@ export async function openBulkDialog(action, filter, where) {
   const { noun, verb, parameters, body } = action;
   const status = h("p", { role: "status" });
   const shown = Object.entries(filterOf(filter)).map(([name, value]) => [labels[name], code(value)]);
-  if (filter.unsuccessful) shown.push(["Outcome", code(filter.status === "completed" ? "refused" : "failed or refused")]);
+  const outcome = filter.status === "completed" ? "refused" : "failed or refused";
+  if (filter.unsuccessful) shown.push(["Outcome", code(outcome)]);
   const selects = shown.some(([label]) => label !== labels.status);
   const state = filter.status === "queued" ? "unfinished" : filter.status ?? "finished";
   const everything = !selects && h("p", {}, h("strong", {}, `No filter is set: this is every ${state} job ${where}.`));

@@ -108,7 +108,8 @@ function buttons(job) {
     submit: job.redriven_as ? "Redrive again" : "Redrive",
     fields: headersField,
     action: async ({ headers }) => {
-      const rerun = await post(`${path}/redrive${job.redriven_as ? "?again=true" : ""}`, headersBody("headers", headers));
+      const again = job.redriven_as ? "?again=true" : "";
+      const rerun = await post(`${path}/redrive${again}`, headersBody("headers", headers));
       navigate(`jobs/${rerun.job_id}`);
       return rerun.duplicate ? "The job was redriven before. This is its rerun." : "Created a new job.";
     },

@@ -87,7 +87,7 @@ export function view(data, { parameters, stats }) {
       field("Key starts with", { name: "key_prefix", value: parameters.key_prefix, placeholder: "idempotency key" }),
       field("Order key", { name: "order_key", value: parameters.order_key ?? "" }),
       field("Group", { name: "group", value: parameters.group ?? "", placeholder: "needs a user ID" }),
-      field("Reason starts with", { name: "reason", value: parameters.reason, placeholder: "such as cancelled" }),
+      field("Reason starts with", { name: "reason", value: parameters.reason, placeholder: "such as upstream" }),
       field("Response", { name: "response_status", value: parameters.response_status, placeholder: "401 or 5xx" }),
       field("Took at least", { name: "min_seconds", type: "number", min: 0, step: "any", value: parameters.min_seconds ?? "", placeholder: "seconds" }),
       choice("Status", "status", statuses, parameters.status, { ...statusNames, completed: "completed or refused" }),
@@ -110,7 +110,7 @@ function counts(stats) {
     ["Cancelled", count(stats.cancelled), "since start"]);
 }
 
-function results({ jobs, cursor, error }, parameters, now) {
+function results({ jobs, cursor, error, scope: reach, left_out: leftOut }, parameters, now) {
   if (error?.status === 403 && parameters.user_id) {
     return empty("This token cannot list that user's jobs", [`The node responded: ${error.message}. `,
       link(href("jobs"), "Clear the filters")]);
@@ -121,6 +121,9 @@ function results({ jobs, cursor, error }, parameters, now) {
   if (jobs.length === 0 && cursor) {
     return empty("No match so far", ["One search reads a limited number of jobs, and older jobs may match. ",
       link(href("jobs", { ...parameters, cursor }), "Search older jobs")]);
+  }
+  if (jobs.length === 0 && leftOut && reach !== "fleet") {
+    return empty("No job matches in this region", "Turn on All regions to search the others.");
   }
   if (jobs.length === 0) {
     return Object.keys(parameters).length > 0
