@@ -140,9 +140,6 @@ func TestAnActionAfterAnIncompleteCountSparesLaterJobsAndKeepsItsScope(t *testin
 	p.act("Cancel jobs", "This affects 10 jobs on the nodes that have responded.", "Not counted: region ams",
 		"every unfinished job")
 	ord[0].submitAsMany(1, delayed("late-"))
-	p.confirm("Not reached: region ams")
-	const want = "10 jobs cancelled on the nodes that have responded."
-	if got := evaluate[string](p, `document.querySelector("dialog [role=status]").innerText`); got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
+	// The dialog stays open only if the region's report of its shutdown has not arrived.
+	p.confirm("10 jobs cancelled on the nodes that have responded.", "Not reached: region ams")
 }

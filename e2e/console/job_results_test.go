@@ -20,7 +20,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// startOwnTarget serves a target with a handler. It returns the target's URL, and the setting that gives it the route own.
+// startOwnTarget serves a target. It returns its URL, and the setting that gives it the route own.
 func startOwnTarget(t *testing.T, serve http.HandlerFunc) (url, setting string) {
 	t.Helper()
 	target := httptest.NewServer(serve)
@@ -81,7 +81,11 @@ func TestLargeResultsAreSavedWholeFromAnotherRegion(t *testing.T) {
 		}
 	})
 	ord, ams := startRegions(t, config, "AQUIFER_USER_TOKENS=ada=example-user-token")
-	report := ams[0].submit(1, client.Submission{UserID: "ada", URL: url + "/moved"})
+	receipt, err := ams[0].client.Submit(t.Context(), client.Submission{
+		UserID: "ada", IdempotentKey: "report", Method: http.MethodGet, URL: url + "/moved",
+	})
+	check(t, err)
+	report := receipt.JobID
 	rows := ams[0].submit(1, client.Submission{
 		UserID: "ada", URL: url + "/rows", Headers: map[string]string{"Accept-Encoding": "gzip"},
 	})

@@ -129,16 +129,15 @@ async function changeJobs(dialog, action, { filter, body, counted, where }) {
     error.message = unknown ? `The outcome is unknown: ${error.message}. It is safe to repeat.` : `Stopped with ${result()}: ${error.message}`;
     throw error;
   }
-  render(status, `${result()} ${reached(where, skipped)}.`);
-  if (last.operation_id && !last.may_still_run) {
-    return `${result()}. The change is stored for the absent nodes.`;
-  }
+  const outcome = `${result()} ${reached(where, skipped)}.`;
+  render(status, outcome);
+  if (skipped && last.operation_id && !last.may_still_run) return `${outcome} ${describeSkipped(skipped, last)}`;
   const left = [
     kept > 0 && `${plural(kept, noun)} left out: without stored credentials, or redriven meanwhile.`,
     skipped && describeSkipped(skipped, last),
   ].filter(Boolean);
   if (left.length > 0) throw new Error(left.join(" "));
-  return `${result()} ${where}.`;
+  return outcome;
 }
 
 /**
