@@ -80,7 +80,7 @@ func TestLargeResultsAreSavedWholeFromAnotherRegion(t *testing.T) {
 			_, _ = w.Write(zipped.Bytes())
 		}
 	})
-	ord, ams := startRegions(t, config, "AQUIFER_USER_TOKENS=ada=example-user-token")
+	ord, ams := startRegions(t, config, "AQUIFER_FOLLOW_REDIRECTS=1", "AQUIFER_USER_TOKENS=ada=example-user-token")
 	receipt, err := ams[0].client.Submit(t.Context(), client.Submission{
 		UserID: "ada", IdempotentKey: "report", Method: http.MethodGet, URL: url + "/moved",
 	})
