@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/version"
 	"github.com/aquifer-fleet/aquifer/internal/wire/fleetwire"
 	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
+	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/api"
 	"github.com/aquifer-fleet/aquifer/node/internal/api/console"
@@ -116,11 +118,13 @@ func (w *reportWiring) traffic() []trafficwire.Route {
 	reports := w.via.Load().Traffic()
 	for i := range reports {
 		route, limit := w.currentRoutes()[reports[i].Name], &reports[i].Limit
-		if route == nil || limit.Reason != "" { // a reload has removed it, or the limit is automatic
+		if route == nil { // a reload has removed it
 			continue
 		}
-		if total, divided := w.limits.policy.TotalConcurrent(route.Host()); divided {
-			limit.MaxConcurrent = total
+		totalOf := func(name string) float64 { return w.jobs.targets.DividedTotal(route.Target(), route.Host(), name) }
+		limit.MaxConcurrent = cmp.Or(int(totalOf(waitreason.LimitConcurrency)), limit.MaxConcurrent)
+		if limit.Name == waitreason.LimitRate {
+			limit.RPS = cmp.Or(totalOf(waitreason.LimitRate), limit.RPS)
 		}
 	}
 	return reports

@@ -53,6 +53,7 @@ func TestRoutesWhoseCallsFailAreFaults(t *testing.T) {
 	p.press(`.notice a[href="#/traffic"]`)
 	p.see("Top clients", "keyed is failing")
 	p.seeNo("keeps up")
+	p.inspect("routes-failing", "#/routes", "Route keyed is failing", "requests failed")
 }
 
 func TestTroubleInAnotherRegionShowsWithItsTotalLimit(t *testing.T) {

@@ -10,17 +10,18 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// TotalConcurrent returns a host's max_concurrent as an override or the YAML file sets it, and not this node's share.
-// divided reports whether other nodes have a share of it. Otherwise each node has the whole limit.
-func (p *Policy) TotalConcurrent(host string) (total int, divided bool) {
-	p.mu.RLock()
-	defer p.mu.RUnlock()
-	key, own := totalKey(host), p.targets.For(host).MaxConcurrent
-	if o := p.overrides[host].At(time.Now()); o.MaxConcurrent > 0 {
-		key, own = overrideKey(host), o.MaxConcurrent
+// DividedTotal returns the total of a target's rps or max_concurrent if that binds and nodes divide it, and else 0.
+func (s *Service) DividedTotal(target, host, name string) (total float64) {
+	for _, l := range s.Limits(target, host) {
+		switch {
+		case l.Name != name:
+		case l.Origin == apiwire.OriginHeader, l.Origin == apiwire.OriginLearned:
+			return 0
+		case l.Scope != string(fanout.Node):
+			total = l.Total
+		}
 	}
-	shared := p.terms(key).MaxConcurrent // another region may have a lower total
-	return cmp.Or(shared, own), shared > 0
+	return total
 }
 
 // limitKind reads one of the two limits of a target from the types that hold both.

@@ -20,6 +20,7 @@ const (
 	fourNodes = "ams-1 ams-2 ord-1 ord-2"
 	apiFile   = `routes:
   api: {url: "http://api.test", rps: 1000, max_concurrent: 8}
+  paced: {url: "http://paced.test", rps: 10}
   site: {listen: ":8088", anonymous: true, url: "http://api.test"}`
 )
 
@@ -130,6 +131,9 @@ func TestOverloadHasItsPlaceItsTotalLimitAndItsUser(t *testing.T) {
 		defer f.call(f.nodes["ams-1"].URL()+"/via/api/orders?1s", "ada", 30, time.Millisecond)()
 		defer f.call(f.nodes["ams-2"].URL()+"/via/api/orders?1s", "bob", 2, time.Millisecond)()
 		defer f.call(f.nodes["ord-1"].URL()+"/via/api/orders?1s", "eve", 1, time.Millisecond)()
+		f.Target("paced.test")
+		defer f.call(f.nodes["ams-1"].URL()+"/via/paced/orders", "ada", 30, time.Millisecond)()
+		defer f.call(f.nodes["ord-1"].URL()+"/via/paced/orders", "eve", 1, 300*time.Millisecond)()
 		time.Sleep(30 * time.Second)
 		f.want("ord-1", "")
 		health, err := f.nodes["ord-1"].Client().FleetHealthIn(f.t.Context(), "region")
@@ -137,7 +141,7 @@ func TestOverloadHasItsPlaceItsTotalLimitAndItsUser(t *testing.T) {
 			f.t.Fatal(err)
 		}
 		got := strings.Join(health.Overloads(), "\n")
-		for _, want := range []string{"in region ams:", "limit is 8 at once", "top client ada", "Raise the limit"} {
+		for _, want := range []string{"in region ams:", "limit is 8 at once", "allows 10 a second", "top client ada", "Raise the limit"} {
 			if !strings.Contains(got, want) {
 				f.t.Errorf("the overloads lack %q: %s", want, got)
 			}

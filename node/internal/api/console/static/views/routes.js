@@ -9,6 +9,7 @@ import { href } from "../router.js";
 import { covered, inScope, scope } from "../scope.js";
 import { maskURLs } from "../secrets.js";
 import { limitName, perMinute, quotaName, timeToDrain } from "./bottleneck.js";
+import { refreshFaults, routeNotices } from "./faults.js";
 import { failureNote, inRegion, limitList } from "./target-columns.js";
 import { editLimitsOf, setPaused } from "./targets.js";
 
@@ -19,6 +20,7 @@ const maxQuotas = 2;
 export const title = "Routes";
 
 export async function load({ parameters }) {
+  refreshFaults(scope());
   try {
     return await get("routes", { user_id: parameters.user_id, scope: scope() });
   } catch (error) {
@@ -37,6 +39,7 @@ export function view(report, { parameters, stats }) {
   }
   return [
     top,
+    routeNotices(scope()),
     missingNodes(report.missing_nodes),
     filters("routes", field("User ID", { name: "user_id", value: parameters.user_id ?? "" })),
     forbidden ? empty("Enter a user ID", "Counting the calls of all users needs an admin token.")
