@@ -69,7 +69,7 @@ func TestLargeResultsAreSavedWholeFromAnotherRegion(t *testing.T) {
 			_, _ = w.Write(pdf)
 		case "/v1/chat/completions":
 			w.Header().Set("Content-Type", "text/event-stream")
-			for range 300 {
+			for range 3000 { // more than a job keeps of a call
 				fmt.Fprint(w, `data: {"choices": [{"delta": {"content": "word"}}]}`+"\n\n")
 				_ = http.NewResponseController(w).Flush()
 			}
