@@ -40,7 +40,7 @@ func recentCounts(r *trafficwire.Route) (sum trafficwire.Counts) {
 	}
 	for i := range slices.Backward(r.History) {
 		sum.Add(&r.History[i].Counts)
-		enough := len(r.History)-i >= recentIntervals && sum.Requests >= recentRequests
+		enough := len(r.History)-i >= recentIntervals && answered(&sum) >= recentRequests
 		if enough || unsuccessful(&sum) == 0 {
 			break
 		}

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"math/rand/v2"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,5 +56,13 @@ func TestGeneratedRoutesAreAFaultOnlyWhileNearlyAllRequestsFail(t *testing.T) {
 				t.Errorf("seed %d, a request in %v: got %v after %+v", seed, g.gap, got, step)
 			}
 		}
+	}
+}
+
+func TestOneTimeoutDoesNotHideAnOverload(t *testing.T) {
+	counts := trafficwire.Counts{Requests: 100, GaveUp: 99, Failed: 1}
+	route := trafficwire.Route{Name: "site", OverloadedSince: 1, Recent: counts, LastMinute: counts}
+	if got := Merge([]trafficwire.Route{route})[0].Summary; !strings.HasPrefix(got, "site is overloaded") {
+		t.Errorf("got %s", got)
 	}
 }

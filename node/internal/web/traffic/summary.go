@@ -16,7 +16,7 @@ func summary(r *trafficwire.Route) string {
 	if r.Down {
 		return fmt.Sprintf("%s is down: no backend works. The last minute had %s.", r.Name, plural(minute.Requests, "request"))
 	}
-	if r.Failing {
+	if IsFault(r) || (r.Failing && r.OverloadedSince == 0) { // an overload has a few timeouts
 		return fmt.Sprintf("%s is failing: %s %s", r.Name, DescribeFailure(r), describeRequests(minute))
 	}
 	if r.OverloadedSince == 0 {

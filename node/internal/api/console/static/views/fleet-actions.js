@@ -74,7 +74,9 @@ export const heldJobButtons = (held) => [
 /** Returns the command that fits a region's state in GET /fleet/health, if there is one. */
 export function regionButton({ name, state, nodes }) {
   const path = (verb) => `regions/${encodeURIComponent(name)}/${verb}`;
-  const jobs = plural(nodes.reduce((sum, node) => sum + (node.jobs ?? 0), 0), "job");
+  const held = nodes.reduce((sum, node) => sum + (node.jobs ?? 0), 0);
+  const jobs = plural(held, "job");
+  if (state === "asleep" && held === 0) return null;
   switch (state) {
     case "live":
       return command("Drain", name, {
