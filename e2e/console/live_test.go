@@ -16,7 +16,7 @@ func TestJobListUpdatesItselfAndShowsAModelCall(t *testing.T) {
 	p.waitFor(`document.querySelector('td[data-label="Status"]')?.innerText === "completed"`)
 	p.press("tbody a")
 	p.see("route llm", "30 in, 12 out", "on models.example.com", "its request was not stored")
-	if evaluate[bool](p, `Boolean(document.querySelector("#view .heading button"))`) {
+	if evaluate[bool](p, `[...document.querySelectorAll("#view button")].some((b) => b.innerText.includes("Redrive"))`) {
 		t.Error("the page offers to redrive a call whose request was not stored")
 	}
 }

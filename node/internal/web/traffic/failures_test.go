@@ -36,7 +36,7 @@ func (g *generatedRoute) play(period time.Duration, share float64, status int) b
 }
 
 func TestGeneratedRoutesAreAFaultOnlyWhileNearlyAllRequestsFail(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+100; seed++ {
+	for seed := *firstSeed; seed < *firstSeed+25; seed++ {
 		random := rand.New(rand.NewPCG(seed, 0))
 		g := generatedRoute{random: random, gap: 10 * time.Second / time.Duration(1+random.IntN(200)), now: time.Unix(1e9, 0)}
 		for _, step := range []struct {

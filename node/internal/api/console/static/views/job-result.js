@@ -29,7 +29,7 @@ function describeBody(result) {
   const carrier = result.headers?.["X-Aquifer-Cluster-Carrier"];
   const isCut = result.body_truncated || result.decoded_truncated;
   if (isCut && !result.body) return "The node has not kept the body.";
-  if (isCut && carrier) return `${carrier} carried this stream, so only its start is stored.`;
+  if (carrier) return `${carrier} carried this stream${isCut ? ", so only its start is stored" : ""}.`;
   if (result.body_encoding && !result.decoded_body) return "The body is not text. Download saves it as a file.";
   return [
     result.decoded_body && "The body is shown decompressed.",
