@@ -121,11 +121,13 @@ func (w *reportWiring) traffic() []trafficwire.Route {
 		if route == nil { // a reload has removed it
 			continue
 		}
-		totalOf := func(name string) float64 { return w.jobs.targets.DividedTotal(route.Target(), route.Host(), name) }
-		limit.MaxConcurrent = cmp.Or(int(totalOf(waitreason.LimitConcurrency)), limit.MaxConcurrent)
+		total, overridden := w.jobs.targets.DividedTotal(route.Target(), route.Host(), limit.Name)
+		limit.Override = overridden
 		if limit.Name == waitreason.LimitRate {
-			limit.RPS = cmp.Or(totalOf(waitreason.LimitRate), limit.RPS)
+			limit.RPS = cmp.Or(total, limit.RPS)
 		}
+		total, _ = w.jobs.targets.DividedTotal(route.Target(), route.Host(), waitreason.LimitConcurrency)
+		limit.MaxConcurrent = cmp.Or(int(total), limit.MaxConcurrent)
 	}
 	return reports
 }

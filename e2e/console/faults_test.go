@@ -58,7 +58,7 @@ func TestRoutesWhoseCallsFailAreFaults(t *testing.T) {
 
 func TestTroubleInAnotherRegionShowsWithItsTotalLimit(t *testing.T) {
 	t.Parallel()
-	slow := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(time.Second) }))
+	slow := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-time.After(time.Second) }))
 	t.Cleanup(slow.Close)
 	ord, ams := startRegions(t, withFile(t, "defaults: {rps: 200}\nroutes: {gpu: {url: %q, rps: 100, max_concurrent: 8, shared: true}}", slow.URL))
 	p := openConsole(ord[0], "")

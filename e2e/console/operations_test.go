@@ -15,7 +15,7 @@ func TestCancellationIsStoredForAnUnreachableMemberAndWithdrawn(t *testing.T) {
 		"AQUIFER_CLUSTER_SELF_ID=node-a", "AQUIFER_CLUSTER_SELF_ADDR=SELF",
 		"AQUIFER_CLUSTER_MEMBERS=node-a=SELF,node-b="+down.URL)
 	p := openConsole(n, "#/jobs?user_id=ada")
-	p.act("Cancel jobs", "This affects 0 jobs", "Not counted: node-b")
+	p.act("Cancel jobs", "This affects 0 jobs", "Not counted: node-b", "that match will also be cancelled")
 	p.confirm("The change is stored", "they may still run")
 	p.press("dialog button")
 	p.inspect("operations", "#/cluster", "Stored operations", "Cancel jobs", "user_id=ada", "node-b")

@@ -16,10 +16,14 @@ type Route struct {
 	Summary string `json:"summary"`
 	// Down is set if no backend works for some node.
 	Down bool `json:"down,omitzero"`
-	// Failing is set if most of Recent have failed, or nearly all have failed or were refused.
+	// Failing is set if most of Recent have failed, or nearly all have failed or were refused, unless ServedUsers
+	// shows that only some users are affected.
 	Failing bool `json:"failing,omitzero"`
 	// FailureStatus is that of the latest such request, or 0 if it got no response.
 	FailureStatus int `json:"failure_status,omitzero"`
+	// FailingUsers and ServedUsers count the busiest users of the last minute, by whether their latest requests fail.
+	FailingUsers int `json:"failing_users,omitzero"`
+	ServedUsers  int `json:"served_users,omitzero"`
 	// OverloadedSince is in Unix ms, or 0 while the route keeps up.
 	OverloadedSince int64 `json:"overloaded_since,omitzero"`
 	Waiting         int   `json:"waiting"`
@@ -50,6 +54,10 @@ type Limit struct {
 	// Name is max_concurrent, or the limit for which requests wait instead.
 	Name          string `json:"name"`
 	MaxConcurrent int    `json:"max_concurrent,omitzero"` // 0 means none; a configured one is the total of all nodes
+	// Override is set if an operator's override sets the limit.
+	Override bool `json:"override,omitzero"`
+	// OtherWork is set if most of the work for the backend is not counted here: jobs, batches or other routes' calls.
+	OtherWork bool `json:"other_work,omitzero"`
 	// Throttled is set if the backend rejects requests, so that the node sends fewer than its limits allow.
 	Throttled bool `json:"throttled,omitzero"`
 	// RPS is the rate that the other limit allows, or 0 if that is not known.

@@ -124,6 +124,7 @@ func (s *Service) Traffic() (reports []trafficwire.Route) {
 		if busy || report.Down {
 			report.Limit = s.limitOf(route, report.Waiting > 0)
 			report.Limit.Throttled = s.throttledWithin(route, time.Minute) && !isBinding(report.Limit, report.InFlight)
+			report.Limit.OtherWork = s.hasOtherWork(route, report.Waiting+report.InFlight)
 			reports = append(reports, report)
 		}
 	}
@@ -153,6 +154,13 @@ func (s *Service) limitOf(route *routing.Route, waiting bool) trafficwire.Limit 
 		}
 	}
 	return limit
+}
+
+// hasOtherWork reports whether the calls of a route's waiting clients are the smaller part of its target's backlog.
+func (s *Service) hasOtherWork(route *routing.Route, calls int) bool {
+	const margin = 5 // the two are read at different moments
+	view, _, _ := s.cfg.Queue.View(route.Target(), 0)
+	return view.Backlog > 2*calls+margin
 }
 
 // isBinding reports whether a limit of the node delays the requests, and not the backend's rejections.

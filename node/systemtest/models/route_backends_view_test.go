@@ -61,7 +61,7 @@ func TestRoutesShowEachBackendsModelsQuotaAndShare(t *testing.T) {
 		}
 		got := backendsSeenBy(s, t, "admin")
 		gpu, paid := got[0], got[1]
-		if gpu.URL != small.URL || gpu.Health != "healthy" || len(gpu.Quotas) != 0 || *gpu.Load != (client.BackendLoad{MaxConcurrent: 4, Calls: 3, Share: 0.75}) {
+		if gpu.URL != small.URL || gpu.Health != "healthy" || len(gpu.Quotas) != 0 || *gpu.Load != (client.BackendLoad{MaxConcurrent: 4, TotalConcurrent: 4, Calls: 3, Share: 0.75}) {
 			t.Errorf("got %+v with %+v", gpu, gpu.Load)
 		}
 		if !slices.Equal(paid.Models, []string{"huge", "large"}) || paid.SpillAfterMS != 5000 || *paid.Load != (client.BackendLoad{Calls: 1, Share: 0.25}) {

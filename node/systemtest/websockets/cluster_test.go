@@ -35,6 +35,7 @@ func startWSCluster(t *testing.T, f *nodetest.Fleet) (entry, owner *nodetest.Nod
 	f.Until(time.Minute, "both are ready", func() bool {
 		return entry.Client().Ready(t.Context()) == nil && owner.Client().Ready(t.Context()) == nil
 	})
+	time.Sleep(time.Second) // the first node may have tried the second before that was listening
 	return entry, owner
 }
 

@@ -11,17 +11,21 @@ import (
 )
 
 // DividedTotal returns the total of a target's rps or max_concurrent if that binds and nodes divide it, and else 0.
-func (s *Service) DividedTotal(target, host, name string) (total float64) {
+// overridden reports whether an override sets the limit that binds.
+func (s *Service) DividedTotal(target, host, name string) (total float64, overridden bool) {
 	for _, l := range s.Limits(target, host) {
-		switch {
-		case l.Name != name:
-		case l.Origin == apiwire.OriginHeader, l.Origin == apiwire.OriginLearned:
-			return 0
-		case l.Scope != string(fanout.Node):
+		if l.Name != name {
+			continue
+		}
+		if l.Origin == apiwire.OriginHeader || l.Origin == apiwire.OriginLearned {
+			return 0, false
+		}
+		overridden = overridden || l.Origin == apiwire.OriginOverride
+		if l.Scope != string(fanout.Node) {
 			total = l.Total
 		}
 	}
-	return total
+	return total, overridden
 }
 
 // limitKind reads one of the two limits of a target from the types that hold both.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/wire/trafficwire"
 )
@@ -61,9 +62,34 @@ func fail(c *trafficwire.Counts) bool {
 	return 2*c.Failed > answered(c) || 10*unsuccessful(c) > 9*answered(c)
 }
 
+// isFailing reports whether a route's requests fail. One user who repeats a bad request can send nearly all of them, so
+// the route works as long as it serves as many users as it fails.
+func isFailing(r *trafficwire.Route) bool {
+	return fail(&r.Recent) && (r.ServedUsers == 0 || r.FailingUsers > r.ServedUsers)
+}
+
 // IsFault reports whether a route is failing, and so many requests have failed that it needs an operator.
 func IsFault(r *trafficwire.Route) bool {
-	return fail(&r.Recent) && unsuccessful(&r.Recent) >= faultRequests
+	return isFailing(r) && unsuccessful(&r.Recent) >= faultRequests
+}
+
+// countUsers counts the users of the last minute's intervals by the outcome of their latest ones.
+func countUsers(intervals []interval, now time.Time) (failing, served int) {
+	seen := make(map[string]bool)
+	for i := len(intervals) - 1; i >= 0 && now.Sub(intervals[i].start) <= time.Minute; i-- {
+		for _, row := range intervals[i].rows[byUser] {
+			switch {
+			case seen[row.Name] || answered(&row.Counts) == 0:
+				continue
+			case fail(&row.Counts):
+				failing++
+			default:
+				served++
+			}
+			seen[row.Name] = true
+		}
+	}
+	return failing, served
 }
 
 // DescribeFailure returns the cause and the remedy of a route's failures.

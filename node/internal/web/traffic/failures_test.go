@@ -2,6 +2,7 @@ package traffic
 
 import (
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"strings"
@@ -56,6 +57,17 @@ func TestGeneratedRoutesAreAFaultOnlyWhileNearlyAllRequestsFail(t *testing.T) {
 				t.Errorf("seed %d, a request in %v: got %v after %+v", seed, g.gap, got, step)
 			}
 		}
+	}
+}
+
+func TestSharedClientLibraryIsNotTheTopClient(t *testing.T) {
+	var r Recorder
+	now := time.Unix(1e9, 0)
+	for i := range 11 {
+		r.Record(&Request{User: fmt.Sprint("user-", i%10), UserAgent: "node", Sent: true, Work: time.Second}, now)
+	}
+	if _, got := Causes(&Merge([]trafficwire.Route{r.Report(now)})[0]); got != "user-0 (18% of the demand)" {
+		t.Errorf("got %s", got)
 	}
 }
 

@@ -47,6 +47,7 @@ func (r *Recorder) Report(now time.Time) (report trafficwire.Route) {
 	if unsuccessful(&report.Total) > 0 {
 		report.FailureStatus = failureStatus
 	}
+	report.FailingUsers, report.ServedUsers = countUsers(recent, now)
 	trim(&report, keptRows, 2*chartedKinds)
 	for i := range report.Networks {
 		report.Networks[i].Name = networkName(report.Networks[i].Name)
@@ -56,11 +57,10 @@ func (r *Recorder) Report(now time.Time) (report trafficwire.Route) {
 
 // Brief shortens a node's reports to what the fleet's health needs.
 func Brief(reports []trafficwire.Route) []trafficwire.Route {
-	const briefRows = 3
 	for i := range reports {
 		r := &reports[i]
 		r.Recent, r.History = recentCounts(r), nil
-		trim(r, briefRows, 0)
+		trim(r, shownRows, 0)
 	}
 	return reports
 }
@@ -101,7 +101,7 @@ func Merge(reports []trafficwire.Route) []trafficwire.Route {
 	for i := range merged {
 		r := &merged[i]
 		trim(r, shownRows, chartedKinds)
-		r.Failing = fail(&r.Recent)
+		r.Failing = isFailing(r)
 		r.Summary = summary(r)
 		isMinor := func(row trafficwire.Row) bool { return row.Demand() < minorShare*r.Total.Demand() }
 		r.Users, r.Networks = slices.DeleteFunc(r.Users, isMinor), slices.DeleteFunc(r.Networks, isMinor)
@@ -120,6 +120,8 @@ func add(sum, r *trafficwire.Route) {
 		sum.FailureStatus = r.FailureStatus
 	}
 	sum.Recent.Add(&recent)
+	sum.FailingUsers += r.FailingUsers
+	sum.ServedUsers += r.ServedUsers
 	sum.Waiting += r.Waiting
 	sum.InFlight += r.InFlight
 	sum.ResumedAnswers += r.ResumedAnswers

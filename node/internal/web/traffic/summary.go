@@ -46,9 +46,9 @@ func DescribeOverload(r *trafficwire.Route, clients bool) string {
 	case l.Throttled || l.Name == waitreason.LimitQuota:
 		return text + " Ask the backend's operator for a higher rate limit, or add a backend."
 	case l.Name == waitreason.LimitConcurrency && (l.Reason != "" || l.MaxConcurrent == 0):
-		return text + " Add capacity to the backend, or limit the top client."
+		return text + " Add capacity to the backend, or send it less."
 	}
-	return text + " Raise the limit if the backend can take more, or limit the top client."
+	return text + " Raise the limit if the backend can take more, or send it less."
 }
 
 func describeLoad(r *trafficwire.Route) string {
@@ -65,10 +65,13 @@ func describeLoad(r *trafficwire.Route) string {
 	return "no request waits at this moment."
 }
 
-// describeCauses names nobody if the backend rejects requests, because those take none of its time.
+// describeCauses names nobody if the counts lack most of the load. Rejected requests take none of the backend's time.
 func describeCauses(r *trafficwire.Route) string {
 	kind, client := Causes(r)
-	if kind == "" || r.Limit.Throttled {
+	switch {
+	case r.Limit.OtherWork:
+		return " Most of the backend's work is jobs, batches or the calls of other routes."
+	case kind == "" || r.Limit.Throttled:
 		return ""
 	}
 	return fmt.Sprintf(" The top kind of request is %s, and the top client %s.", kind, client)
@@ -116,6 +119,8 @@ func describeLimit(l trafficwire.Limit) string {
 		return fmt.Sprintf("Requests wait for the limit %q.", l.Name)
 	case l.MaxConcurrent == 0:
 		return "No limit delays them."
+	case l.Override:
+		return fmt.Sprintf("An override limits it to %d at once.", l.MaxConcurrent)
 	case l.Reason == "":
 		return fmt.Sprintf("The configured limit is %d at once.", l.MaxConcurrent)
 	}
@@ -175,11 +180,17 @@ func Causes(r *trafficwire.Route) (kind, client string) {
 	return describe(r.Kinds[0]), describe(topClient(r))
 }
 
-// topClient returns the top user, unless a named program or a network has clearly more demand. A user with an ID and
-// a large share comes first, because all users of an API may have the same client library.
+// topClient returns the top user, unless a named program or a network has clearly more demand. If users with an ID have
+// most of the demand, a program is only their client library.
 func topClient(r *trafficwire.Route) trafficwire.Row {
-	const clearlyMore, largeShare = 1.25, 0.3
-	if len(r.Users) > 0 && networkOf(r.Users[0].Name) == "" && r.Users[0].Demand() >= largeShare*r.Total.Demand() {
+	const clearlyMore = 1.25
+	var ofUsersWithID float64
+	for i := range r.Users {
+		if networkOf(r.Users[i].Name) == "" {
+			ofUsersWithID += r.Users[i].Demand()
+		}
+	}
+	if 2*ofUsersWithID > r.Total.Demand() {
 		return r.Users[0]
 	}
 	top := trafficwire.Row{Name: "unknown"}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/systemtest/internal/fixture"
 )
 
@@ -36,6 +37,10 @@ func runAPI(t *testing.T, play func(f *fleet, status *atomic.Int64)) {
 		defer fixture.StartServer(f.t, f.Fleet, "api.test", func(w http.ResponseWriter, r *http.Request) {
 			delay, _ := time.ParseDuration(r.URL.RawQuery)
 			ctxtime.Sleep(r.Context(), delay)
+			if r.URL.Path == "/invalid" {
+				w.WriteHeader(http.StatusBadRequest)
+				return
+			}
 			w.WriteHeader(int(status.Load()))
 		})()
 		play(f, &status)
@@ -45,7 +50,7 @@ func runAPI(t *testing.T, play func(f *fleet, status *atomic.Int64)) {
 // call sends the requests of a user in the background, with a pause after each, until stop is called.
 func (f *fleet) call(url, user string, clients int, pause time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(f.t.Context())
-	client := http.Client{Transport: f.Transport("client.test")}
+	caller := http.Client{Transport: f.Transport("client.test")}
 	var calling sync.WaitGroup
 	for range clients {
 		calling.Go(func() {
@@ -54,7 +59,7 @@ func (f *fleet) call(url, user string, clients int, pause time.Duration) (stop f
 				if user != "" {
 					req.Header.Set("X-Aqueduct-User-Id", user)
 				}
-				if resp, err := client.Do(req); err == nil {
+				if resp, err := caller.Do(req); err == nil {
 					resp.Body.Close()
 				}
 			}
@@ -110,6 +115,40 @@ func TestRouteWhoseCallsFailIsAFaultInEveryRegion(t *testing.T) {
 			time.Sleep(time.Minute)
 			f.want("ams-2 ord-1", fmt.Sprintf(`Route api is failing at ams-\d in region ams: .* with status %d. %s.*`, code, remedy))
 			f.wantProblems("ord-2", `{kind="failing",region="ams",route="api"} 1`, noOtherFault)
+		}
+	})
+}
+
+func TestBadRequestsOfOneUserAreNoFaultWhileAnotherIsServed(t *testing.T) {
+	runAPI(t, func(f *fleet, _ *atomic.Int64) {
+		defer f.call(f.nodes["ams-1"].URL()+"/via/api/invalid", "ada", 1, 300*time.Millisecond)()
+		stop := f.call(f.nodes["ams-1"].URL()+"/via/api/orders", "bob", 1, 19*time.Second)
+		time.Sleep(time.Minute)
+		f.want("ord-1", "")
+		stop()
+		time.Sleep(time.Minute)
+		f.want("ord-1", "Route api is failing.*status 400.*")
+	})
+}
+
+func TestOverloadByJobsDoesNotBlameTheWaitingClient(t *testing.T) {
+	runAPI(t, func(f *fleet, _ *atomic.Int64) {
+		n := f.nodes["ams-1"].Client()
+		if _, err := n.LimitTargetIn(f.t.Context(), "region", "api.test", client.TargetLimits{MaxConcurrent: new(1)}); err != nil {
+			f.t.Fatal(err)
+		}
+		for i := range 200 { // some are at the node of the waiting client
+			s := client.Submission{UserID: fmt.Sprint("nightly-", i%8), IdempotentKey: fmt.Sprint(i), Method: "GET", URL: "http://api.test/?2s"}
+			if _, err := n.Submit(f.t.Context(), s); err != nil {
+				f.t.Fatal(err)
+			}
+		}
+		defer f.call(f.nodes["ams-1"].URL()+"/via/api/orders", "web", 4, time.Second)()
+		time.Sleep(time.Minute)
+		health, err := n.FleetHealth(f.t.Context())
+		got := strings.Join(health.Overloads(), "\n")
+		if !strings.Contains(got, "An override limits it to 1 at once. Most of the backend's work is jobs") {
+			f.t.Errorf("got %s, %v", got, err)
 		}
 	})
 }

@@ -32,8 +32,10 @@ components:
         region: {type: string}
         summary: {type: string, description: "The state in a few sentences, for a person. It may contain a client's text."}
         down: {type: boolean, description: No backend works.}
-        failing: {type: boolean, description: "Most of `recent` have failed, or over 90 % have failed or were refused."}
+        failing: {type: boolean, description: "Most of `recent` have failed, or over 90 % have failed or were refused, and more users fail than are served."}
         failure_status: {type: integer, description: The status of the latest such request. Absent if it got no response.}
+        failing_users: {type: integer, description: "The busiest users of the last minute whose latest requests fail."}
+        served_users: {type: integer, description: The other busiest users of the last minute.}
         overloaded_since: {type: integer, format: int64, description: In Unix ms. Absent while the route keeps up.}
         waiting: {type: integer, format: int64}
         in_flight: {type: integer, format: int64}
@@ -56,6 +58,8 @@ components:
       properties:
         name: {type: string, description: "`max_concurrent`, or the limit for which requests wait instead."}
         max_concurrent: {type: integer, format: int64, description: A configured limit is the total of the nodes that share it.}
+        override: {type: boolean, description: An override sets the limit.}
+        other_work: {type: boolean, description: "Jobs, batches or other routes' calls are most of the backend's work. This report does not count them."}
         throttled: {type: boolean, description: "The backend rejects requests, so the node sends fewer than its limits allow."}
         rps: {type: number, format: double, description: "The rate that another limit allows, if it is known."}
         reason: {type: string, description: Why the node has chosen that value. Absent if it is configured.}

@@ -24,7 +24,12 @@ const statusFilters = {
 export function filterOf(parameters) {
   const values = { ...parameters, target: parameters.target?.trim(), receiver: parameters.receiver?.trim() };
   const given = Object.keys(labels).filter((name) => values[name]).map((name) => [name, values[name]]);
-  return { ...Object.fromEntries(given), ...statusFilters[values.status] };
+  const filter = { ...Object.fromEntries(given), ...statusFilters[values.status] };
+  // Both fields narrow the reason, and no job has two.
+  if (values.reason && !filter.reason.startsWith(values.reason)) {
+    filter.reason = values.reason.startsWith(filter.reason) ? values.reason : `${filter.reason} and ${values.reason}`;
+  }
+  return filter;
 }
 
 /** Returns the time that the filter until compares. It is NaN for a finished job without progress. */
@@ -187,7 +192,8 @@ export async function openBulkDialog(action, filter, where) {
   try {
     counted = await countJobs(dialog, action, filter, status);
     render(status, describe(counted, noun, where));
-    render(dialog.querySelector(".error"), counted.skipped && `Not counted: ${counted.skipped}`);
+    render(dialog.querySelector(".error"), counted.skipped && [`Not counted: ${counted.skipped}`,
+      action.stored && ` The ${noun}s there that match will also be ${verb}, when they are back.`]);
     submit.disabled = !hasWork(counted);
   } catch (error) {
     render(status, `The count failed: ${error.message}`);

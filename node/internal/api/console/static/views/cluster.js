@@ -16,7 +16,8 @@ export const title = "Cluster";
 export async function load() {
   const reach = scope();
   refreshFaults(reach);
-  const [{ cluster, regions }, stored] = await Promise.all([get("health"), loadOperations()]);
+  const [{ cluster, regions, names_hidden: hidden }, stored] = await Promise.all([get("health"), loadOperations()]);
+  if (hidden) await get("fleet/health"); // fails with the reason why this token sees no nodes
   return { cluster, region: regions?.self ?? "", stored, scope: reach };
 }
 

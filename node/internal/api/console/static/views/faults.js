@@ -112,8 +112,9 @@ function isOwnRegion(region, scope) {
 
 /** Returns the banners of the routes that are down, failing or overloaded in any region. */
 export function routeNotices(scope) {
-  const key = ({ route, region }) => `${route} ${region}`;
-  return firstOf(healthOf(scope).route_problems ?? [], (problem) => routeProblem(problem, scope), "route", key);
+  const key = ({ kind, route, region }) => `${kind} ${route} ${region}`; // overloaded sorts after down and failing
+  const problems = (healthOf(scope).route_problems ?? []).toSorted((a, b) => key(a).localeCompare(key(b)));
+  return firstOf(problems, (problem) => routeProblem(problem, scope), "route", key);
 }
 
 function elsewhereNotice(hosts) {

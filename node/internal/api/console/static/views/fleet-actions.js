@@ -4,6 +4,8 @@ import { openDialog } from "../actions.js";
 import { postPage } from "../api.js";
 import { h } from "../dom.js";
 import { plural } from "../format.js";
+import { href } from "../router.js";
+import { setScope } from "../scope.js";
 
 const checkbox = (name, text) => h("label", {}, h("span", {}, h("input", { type: "checkbox", name, value: "true" }), " ", text));
 const alsoLocalJobs = () => checkbox("all", "Also move the jobs for loopback and private addresses, which may mean another server there");
@@ -72,7 +74,7 @@ export const heldJobButtons = (held) => [
 ];
 
 /** Returns the command that fits a region's state in GET /fleet/health, if there is one. */
-export function regionButton({ name, state, nodes }) {
+export function regionButton({ name, state, nodes }, regions) {
   const path = (verb) => `regions/${encodeURIComponent(name)}/${verb}`;
   const held = nodes.reduce((sum, node) => sum + (node.jobs ?? 0), 0);
   const jobs = plural(held, "job");
@@ -96,9 +98,12 @@ export function regionButton({ name, state, nodes }) {
       });
     case "lost":
     case "asleep":
+      if (regions.some((region) => region.nodes.some((node) => node.copies?.holder))) { // they were lost with the region
+        return h("a", { class: "button", href: href("cluster"), onclick: () => setScope("fleet") }, "Show its nodes");
+      }
       return command("Take over", name, {
         title: `Take over region ${name}?`,
-        text: `This region runs those of its ${jobs} that have a copy. Do this only if its nodes are dead, or an attempt may run twice.`,
+        text: `This region runs those of its ${jobs} that have a copy in Valkey. Do this only if its nodes are dead, or an attempt may run twice.`,
         fields: alsoLocalJobs,
         path: path("takeover"),
         describe: describeMove,

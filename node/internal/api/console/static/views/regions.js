@@ -51,7 +51,7 @@ function regionCard(region) {
   const diagnosed = healthOf("fleet").regions?.find(({ name }) => name === region.name);
   return h("section", { class: "card", "data-key": region.name },
     h("header", {}, h("h2", {}, region.name, " ", badge(text, tone)), muted(summary.filter(Boolean).join(" · ")),
-      diagnosed && regionButton(diagnosed)),
+      diagnosed && regionButton(diagnosed, healthOf("fleet").regions)),
     explanation(region),
     region.nodes.length > 0 && table(columns, region.nodes, (node) => node.id));
 }

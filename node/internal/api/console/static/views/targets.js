@@ -83,7 +83,8 @@ function editLimits({ host, overrides = [] }, { scope: reach, nodes, missing_nod
   const number = (name, attributes) => field(limitLabels[name], { name, type: "number", min: 1, ...attributes });
   openDialog({
     title: `Limits of ${host}`,
-    text: `These limits override the configuration, and cover all requests to the host ${inScope(reach)} together. Empty all fields to remove the override.`,
+    text: `These limits override the configuration, and cover all requests to the host ${inScope(reach)} together. `
+      + `${nodes > 1 ? "For a loopback address, each node gets them in full, unless the YAML file shares its limits. " : ""}Empty all fields to remove the override.`,
     fields: [
       number("rps", { value: rps, min: 0.001, step: "any", placeholder: "as configured" }),
       number("max_concurrent", { value: slots, placeholder: "as configured" }),
