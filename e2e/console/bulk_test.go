@@ -143,3 +143,15 @@ func TestAnActionAfterAnIncompleteCountSparesLaterJobsAndKeepsItsScope(t *testin
 	// The dialog stays open only if the region's report of its shutdown has not arrived.
 	p.confirm("10 jobs cancelled on the nodes that have responded.", "Not reached: region ams")
 }
+
+func TestStatusCancelledKeepsATypedReason(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	later := delayed("later-")
+	later.UserID = "ada"
+	n.expect("POST", "/jobs/"+n.submit(1, later)+"/cancel", "cancelled")
+	p := openConsole(n, "#/jobs?status=cancelled&reason=can")
+	p.see("key later-")
+	p.visit("#/jobs?status=cancelled&reason=upstream")
+	p.see("No job matches")
+}
