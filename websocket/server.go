@@ -11,6 +11,17 @@
 // socket. If its node stops before the store is back, the loss is recorded only when the same client resumes from its
 // cursor.
 //
+// A stopping node in a cluster records a raw backend's answer until the backend falls silent. The client gets the rest
+// through another node, and then a loss marker. A feed without pauses looks like an endless answer, and so do the
+// keep-alive messages of an unknown library. AQUIFER_WS_DRAIN_ANSWER_SECONDS bounds that wait.
+//
+// After a restore from a backup, or a failover to a Valkey replica that was behind, the newest messages are lost. A
+// client that had received one gets a replay gap. Another may get no loss marker, and the newest commands may reach the
+// backend twice or never. The node does not notice if single keys are restored into a running Valkey.
+//
+// A client that stops reading delays no other session, because the node frees its messages when others need the memory,
+// and reads them from the transcript again.
+//
 // A stopping node outside a cluster does not wait for a backend's answer, unless the client returns within seconds
 // through another node that uses the same Valkey.
 //

@@ -1,4 +1,18 @@
 // Replaces a page's WebSocket, fetch and EventSource. A node serves this file, bundled with its imports, as /.aquifer/replay.js.
+//
+// A site in a folder loads it from there, as /app/.aquifer/replay.js. Its front door may keep or remove the folder.
+//
+// Limits of its sockets:
+//
+// - At a listed path that the front door sends past the node, a socket falls back to a plain one. The backend then sees two
+//   handshakes, and the first uses up a one-time ticket.
+// - Socket.IO's initial HTTP polling has no replay. SignalR's ClientTimeoutInterval must be at least its default of 30 s.
+// - If the backend's connection ends while the page is away, tRPC's calls fail. Socket.IO's events go out on the next socket,
+//   possibly out of order, if that opens within 30 s and they have neither an acknowledgement nor binary data.
+// - A refused handshake can look like a lost network, so that the socket closes only after ten minutes. That happens with another
+//   origin, in a page whose connect-src lacks 'self', and at a site without TLS whose front door redirects every path to its login.
+// - If the session has a name, or the page closes while offline, the backend learns that it has left only when the hold ends.
+// - An open page learns of a deleted chat or a failed store only with the next message or reconnect.
 
 import { closeEvent, HAS_FALLBACK, NativeWebSocket, NoSessionError, protocolList, ResumingWebSocket } from "./aquifer.mjs";
 import { SCRIPT_TAG, SocketBase, SUBPROTOCOL, siteUrl, UNSENT } from "./aquifer.mjs";

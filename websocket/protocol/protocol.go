@@ -1,5 +1,3 @@
-// Package protocol defines aqueduct.v1, the WebSocket subprotocol that clients, nodes and backends speak: the envelope,
-// its vocabulary and the cursor. It does no I/O. docs/reference/websocket-protocol.md describes the exchange.
 package protocol
 
 // Subprotocol must be offered by the client and selected by the backend.

@@ -7,6 +7,10 @@
 // Revision 2026-07-28 has no sessions. A server that needs the user's input returns a request state, which the client
 // echoes in a second request. By default, the SDK for Python seals it with a key that only that process has. A tool
 // may also return a task, which the client polls. This package calls both a handle.
+//
+// After a restart, a node finds the server of a session or a handle by asking each in turn. A handle fails with its
+// server, unless the servers share their task store or the key of their request states. Without a session,
+// subscriptions/listen may reach another server than the one that runs a task, so a client should poll with tasks/get.
 package mcpwire
 
 import (

@@ -7,6 +7,24 @@
 // Transcripts take at most half of a server's maxmemory, or 512 MiB if it has none. Beyond that the store trims them, as
 // transcript.MakeRoom describes. A server that evicts nothing needs room for other data, so there they also yield to that
 // data. In its last quarter the store records only small batches, and in the last eighth none.
+//
+// Where other data fills such a server, transcripts keep an eighth of what it leaves, and at least transcript.Floor.
+//
+// # Stored format
+//
+// Each session is a Valkey stream whose key is AQUIFER_WS_STREAM_PREFIX, with any fleet name, and the hexadecimal
+// SHA-256 of the session ID. Its entries have the fields direction, type, message_id, caused_by, payload, generation
+// and recorded_at. The session also uses <key>:notify and <prefix>{<key>}:*. While a Valkey Cluster moves the hash slot
+// of these Valkey keys, the session waits. The hash <prefix>regions names the regions that use this Valkey, so that
+// they need not ask each other for sessions.
+//
+// The sorted set <prefix>user:<SHA-256 of the user ID> lists a user's transcripts, and <prefix>indexed shows that it
+// has those of earlier releases too. A list by user scans all sessions instead while a node of v0.13.0 runs in the
+// fleet, and once Valkey has evicted any key.
+//
+// With AQUIFER_REPLICATION_KEYS, payloads, session IDs and the state of connections are encrypted, even if replication
+// is off. The IDs, types and times of messages stay readable, and so do older entries. A node that lacks a session's
+// encryption key responds with 503, or closes the socket with 1013.
 package valkeylog
 
 import (

@@ -15,6 +15,28 @@
 //
 // In Valkey, a region's members share their transcripts. Those never move, and only the regions with another
 // Valkey are searched (regions.go), and the nodes that have yet to change to it (disks.go).
+//
+// # What clients see
+//
+//   - A node that stops logs "transcripts handed over". The field left counts those that it could not move, for lack of
+//     time or of its peers' disk space.
+//   - A node that starts on an empty disk or a backup responds with 503 for a moment, while the holder restores its
+//     transcripts.
+//   - A session without a copy waits three minutes for its dead node. A region that does not respond counts as such a
+//     node, unless all regions use one Valkey. If all nodes restart in that time, they forget whose sessions are whose,
+//     so appends to new sessions wait too, and a lost history gets no marker.
+//   - If that node returns, the session has two transcripts. An export has the one that clients get, and after=EPOCH-0
+//     selects the other. In a merge, the one that was written last stays, and first gets the other's appended messages.
+//     A backend's messages are not copied.
+//   - A new session waits for one round trip to the other regions, and for two at a session_path.
+//   - The first host's transcript lists the other hosts of its name. After it has expired, another host counts again
+//     only from its next socket or message. Once it has listed 16, the parameter host is always required.
+//   - Draining a region does not move the transcripts in a Valkey of its own.
+//
+// While a cluster changes to Valkey, a stopping node first hands its transcripts to those that still use their disks.
+// Most therefore move with the last node, and get 503 during its restart. Until then, a list names such nodes as
+// unreachable, and a deletion gets 503. Transcripts that would not fit into Valkey stay on the disk until they are
+// opened or their user's sessions are listed, which aquifer fleet reports.
 package sessions
 
 import (

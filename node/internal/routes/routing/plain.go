@@ -33,6 +33,11 @@ func (r *Route) MayAddressModel(q *job.Request) bool { return r.match(q) != mode
 // MayListModels reports whether a GET may ask for a model list, which shows whether the servers have one.
 func (r *Route) MayListModels(q *job.Request) bool { return r.matchHead(q) == modelapi.ModelPath }
 
+// match decides from a request's head. A site's own chat page often sends a body like a model call's to a path such as
+// /api/chat. From a browser, that is plain unless its URL has a version or a provider's path, the route has API keys or
+// users, or the backend lists models. With replay, the path alone never makes a model call. The request must also come
+// from a model SDK outside a browser or have Idempotency-Key or respond-async, or the route must have API keys, quotas,
+// users or the URL of a model API.
 func (r *Route) match(q *job.Request) modelapi.Match {
 	switch m := r.matchHead(q); {
 	case m == modelapi.NoMatch, m != modelapi.ModelPath && !r.isFromOwnPage(q), r.assumesModels(q), !r.mayBeSite(q):

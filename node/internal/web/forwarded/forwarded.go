@@ -2,6 +2,9 @@
 //
 // The mark of a call to a port is a header, so that it stays with the call in the store, at the route's owner and in another region.
 // Only the node with the client's connection decides whether to trust a proxy. It passes the resulting user on to other nodes.
+//
+// A call under /.well-known/ asks for the OAuth metadata of a route's MCP server, as in
+// /.well-known/oauth-protected-resource/via/tools/mcp. That server must name its URL under /via/ as its resource.
 package forwarded
 
 import (

@@ -3,6 +3,10 @@
 // The body stays unread until an attempt has a connection, so a call can wait and fail over like any other. From its first byte on it
 // belongs to that attempt. A goroutine copies it through a pipe, because an attempt must be able to stop reading while the client is
 // silent, and interrupting the read itself would end the client's request.
+//
+// The bodies of waiting requests stay in memory, up to an eighth of AQUIFER_MEMORY_LIMIT_MB in all. Beyond that, a body
+// above 16 KB waits in a temporary file, or its request gets 503 if the disk is full. Over HTTP/1, the node does not
+// read a queued large upload, so it notices its client's hang-up only when its turn comes.
 package upload
 
 import (

@@ -1,5 +1,8 @@
 // Package webrecords keeps the records of web requests in memory, so that the worker and the API can treat them like jobs while no
 // disk is involved. An unfinished record lasts as long as its connection. The finished ones share a fixed budget.
+//
+// A record has its path only up to the first ";". A request under /via/ that fails is written to the job store without
+// its credentials, unless that takes over a second.
 package webrecords
 
 import (
