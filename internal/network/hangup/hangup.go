@@ -1,4 +1,12 @@
 // Package hangup passes the hang-up of a web request's client on to the backend, so that the backend can cancel its work.
+//
+// Many backends work on regardless, so the request keeps its slot until the backend responds or the route's timeout
+// ends. If such abandoned requests fill the whole limit, the node lets one extra request through at a time, so that
+// other users are still served.
+//
+// Node.js and nginx react by closing the connection, although the work goes on. The request then counts for as long as
+// similar requests usually take. To learn that time, the node now and then keeps one hang-up from the backend. It never
+// does so with MCP calls, event streams or long polls.
 package hangup
 
 import (
