@@ -4,7 +4,17 @@
 // ports and the store, recovers the work that the previous process left, serves requests, and returns after the shutdown.
 //
 // A program that embeds a node can call it in process with [Node.Client], serve it with [Node.Handler], and supply its own
-// store with Deps.OpenStore. See docs/guides/embedding.md.
+// store with Deps.OpenStore. See docs/guides/go.md.
+//
+// Some settings fill several fields of a Config, so a program must change those together:
+//
+//   - The port is Listen, and with Fly.io regions also Port.
+//   - The node's ID is NodeID and Cluster.SelfID.
+//   - The Valkey URL is Valkey.URL and Cluster.ValkeyURL.
+//   - The attempt timeout is Timeout in Targets and in Webhooks.
+//
+// The YAML file's entries have the types [Target] with its [Metering], and [Route] with its [Backend] and [UserLimits].
+// A backend's API key is a [Secret].
 package node
 
 import (
@@ -50,18 +60,9 @@ type Deps struct {
 	// returns. The store must pass the conformance suite in package storetest. Config.DBPath then holds only WebSocket
 	// transcripts.
 	//
-	// The node also uses these optional methods, all but the last as documented on pebblestore.Store:
-	//   - Failed: without it, the node keeps running after the store has failed.
-	//   - Full: without it, GET /ready does not report a full store.
-	//   - The method of store.Delayer: without it, the node rejects delayed jobs.
-	//   - The methods of store.Orderer: without them, the node rejects jobs with an order key.
-	//   - Identity: without it, a restarted node must wait for its own unconfirmed claims in Valkey to expire.
-	//   - Finished and Import: without them, a handoff moves unfinished work but does not copy finished jobs. Replication needs
-	//     them and store.Delayer.
-	//   - ReplicationState and SetReplicationState: without them, a restarted node runs the expired jobs of an older Valkey snapshot again.
-	//   - The methods of redirect.Pins: without them, Run fails if regions are configured.
+	// Some features need optional methods, which the documentation of package store lists.
 	OpenStore func(ctx context.Context, options StoreOptions) (store.Store, error)
-	// Adapters connect other protocols to the node, such as those of packages node/mcp and node/a2a. See docs/guides/embedding.md.
+	// Adapters connect other protocols to the node, such as those of packages node/mcp and node/a2a. See docs/guides/go.md.
 	Adapters []adapter.Adapter
 	// OnJobEvent is called for each step of a job on this node. The node calls it concurrently, on the goroutines that do the
 	// work, so it must not block. It may be nil.
@@ -168,6 +169,11 @@ func (n *Node) RouteAddr(route string) net.Addr { return n.instance.routeAddr(ro
 //
 // A request that arrives before the node is ready waits for it. The shutdown waits for requests in progress, as it does for
 // those on the API port. Later requests get status 503, as do all requests if Run fails to start the node.
+//
+// Without tokens, the handler serves only requests whose RemoteAddr is loopback or in Config.Auth.TrustedNetworks.
+//
+// On the API port, a node on Linux skips a webhook only once the client's TCP stack has acknowledged the result on its
+// event stream. Through Handler and Client it cannot see that, and skips the webhook once it has flushed the result.
 func (n *Node) Handler() http.Handler { return n.handler }
 
 // Client returns a client that calls Handler in process, without a connection. The client needs no token, and may use the

@@ -39,7 +39,7 @@ func main() {
 	fmt.Println("compat: a program with every documented Go name builds and runs")
 }
 
-// embed follows docs/guides/embedding.md.
+// embed follows docs/guides/go.md and the documentation of package node.
 func embed(dir string) error {
 	if _, _, err := node.FromEnv(nil, "host"); err != nil {
 		return err
@@ -86,7 +86,7 @@ func embed(dir string) error {
 	return errors.Join(err, <-stopped)
 }
 
-// runJob follows docs/guides/go-client.md.
+// runJob follows docs/guides/go.md.
 func runJob(ctx context.Context, c *client.Client, api, key string) error {
 	receipt, err := c.Submit(ctx, client.Submission{
 		UserID: "ada", IdempotentKey: key, Method: http.MethodGet, URL: api + "/health",

@@ -6,6 +6,9 @@
 //
 // A named operation, such as an MCP tool, is a kind from its first request on, because its URL says nothing about its cost.
 //
+// Up to 128 MCP tools, JSON-RPC methods and GraphQL operations are such kinds, if the name is in the body's first 16
+// KiB.
+//
 // The package has no clock, goroutine or lock.
 package kinds
 

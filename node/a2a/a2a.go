@@ -4,6 +4,34 @@
 // of a cluster can read, follow and cancel the task. See docs/guides/agents.md.
 //
 // ListTasks reads all of the tenant's jobs for each call, and shows each task under its job's ID alone.
+//
+// # Messages and tasks
+//
+// The first data part of a message is a job. Its user_id defaults to the tenant, and must not differ from it. Its
+// idempotent_key defaults to the messageId. If the node rejects the job, the response is a failed task that is not
+// stored. A request reaches only the tasks of its tenant, and a task expires with its job.
+//
+// The response has the whole body up to about 1 MiB, and the node then sends no webhook. The status message of a failed
+// task has the target's response. If the target is down, SendMessage returns a task that is still working, with the
+// cause as its message.
+//
+// # Push notifications
+//
+// A notification posts {"task": ...} when the task ends, with its configuration's token in the header
+// A2A-Notification-Token. The response body in it is cut to 64 KiB. It is paced and retried like a webhook, but not
+// signed, and the job's own webhook is sent too.
+//
+// A configuration survives a restart and a handoff. Until the task ends, a list of all users' jobs shows it as a
+// delayed job for unsent.invalid. In a cluster, enable the adapter on every node, because a node sends only the
+// notifications that it stores.
+//
+// # Limits
+//
+//   - A task has no history, accepts no further messages, and cannot use the idempotency scope shared.
+//   - There is no gRPC or HTTP+JSON binding.
+//   - ListTasks covers one node, and filters only by status.
+//   - The A2A SDK for Go 2.3.1 cannot parse the card of a node with tokens. Create its client with
+//     a2aclient.NewFromEndpoints.
 package a2a
 
 import (

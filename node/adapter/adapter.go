@@ -2,7 +2,16 @@
 //
 // An adapter translates its protocol into calls of the node's API. The adapter's jobs are therefore validated, admitted,
 // paced and routed within a cluster like all others. Pass adapters to a node in node.Deps.Adapters. Packages node/mcp and
-// node/a2a implement the interface. See docs/guides/embedding.md.
+// node/a2a implement the interface. See docs/guides/go.md.
+//
+// A program links the SDKs of those protocols only if it imports their packages. An adapter must keep to these rules:
+//
+//   - Return from Run within 3 s after its context ends.
+//   - Check a client's callback URL with Host.CheckCallback, and call it only through Host.Outbound. A request for a
+//     user token then reaches only public addresses and node.Config.EgressAllow, unless node.Config.Egress is any.
+//   - Apply Host.MaxBodyBytes, and reserve Host.Memory before buffering a large request. The node does not limit the
+//     request bodies of an adapter's routes.
+//   - Follow a job with Client.Observe if its webhook must still be sent. Client.Watch replaces the webhook.
 package adapter
 
 import (

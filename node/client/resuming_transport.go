@@ -41,6 +41,11 @@ const (
 // backend again only if its method is safe.
 //
 // The transport holds each request's body in memory. It removes Accept-Encoding, so that Base negotiates and decodes gzip.
+//
+// After 10 s of silence, the transport asks the node whether it has missed anything. That cannot help if the request
+// never reached the node, or if the node stays unreachable. If the SDK's API key is an API token or an admin token of
+// the node, also send X-Aqueduct-User-ID. Otherwise the transport cannot find a call that went silent before its
+// response began.
 type ResumingTransport struct {
 	// Base sends the requests. If it is nil, the transport uses http.DefaultTransport.
 	Base http.RoundTripper

@@ -2,6 +2,43 @@
 //
 // A node signs its deliveries only to a receiver that has completed the L8 handshake. [Receiver.Handler] serves the handshake and
 // passes only authentic deliveries on to the application. The package uses only the standard library. See docs/guides/webhooks.md.
+//
+// The handler responds with 401 to a delivery that is unsigned, changed, replayed, more than 5 minutes old or from an
+// unknown node. It detects replays by the values of X-L8-Delivery-Id in its memory, which a restart clears and other
+// copies do not share. That header is new for each attempt, so use X-Aqueduct-Delivery-Id to detect duplicates. If the
+// node also signs with Standard Webhooks, verify webhook-signature against the encrypted body.
+//
+// A node repeats a failed handshake every 5 minutes. When you add L8 to a receiver, wait that long before you reject
+// unsigned deliveries.
+//
+// To check a receiver in another language, use testdata/vectors.json. Start a new receiver for each vector, with its
+// clock at the file's field now.
+//
+// # The node's key
+//
+// A node keeps its private key in the file .l8-key beside its store, or at L8_KEY_PATH. It publishes the public key at
+// its own /.well-known/l8, and in GET /health. Each node of a cluster has its own key, so a receiver must accept them
+// all, unless all nodes have the same L8_PRIVATE_KEY. To rotate a key, replace it and restart the node.
+//
+// # Trust files
+//
+// After a handshake, the node saves the receiver's public keys in the directory l8-trust beside its own key. This is
+// l8-trust/app.example.com_8443.json:
+//
+//	{
+//	  "domain": "https://app.example.com:8443",
+//	  "public_key": "gTl3Dqh9F19Wo1Rmw0x+zMuNipG07jeiXfYPW4/Js5Q=",
+//	  "validated_at": 1798236000,
+//	  "protocol_version": "0.2",
+//	  "capabilities": ["signed_payloads", "encrypted_payloads"],
+//	  "encryption_public_key": "Xf7dO2vUf2+ijuFdlp1bsOpTd01Ii9r53xxuASSz7yI="
+//	}
+//
+// Trust does not expire. When a receiver changes its encryption key, or turns encryption on or off, delete its file on
+// each node. No restart is needed.
+//
+// To pin a receiver's key, write the file yourself. A pin does not hold for a host that also publishes request schemas:
+// when they change, the node deletes the file and repeats the handshake.
 package l8
 
 import "time"

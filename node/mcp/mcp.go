@@ -2,6 +2,17 @@
 //
 // [Stdio] serves one client on a pair of streams, and [HTTP] serves any number of clients on the node's API port. Both have
 // the same tools: to enqueue a job, to read it, to wait for its result and to cancel it. See docs/guides/agents.md.
+//
+// The adapter supports the protocol versions 2024-11-05 to 2026-07-28. Over HTTP, any node of a cluster serves any
+// request. The tools are:
+//
+//   - aquifer_enqueue_job, aquifer_get_job and aquifer_cancel_job. A job is also the resource aquifer://jobs/{job_id}.
+//   - aquifer_wait_job, which waits 50 s by default, and at most an hour. Abandoning it does not cancel the job.
+//   - aquifer_append_message, which writes into a user's chat.
+//   - aquifer_health, and aquifer_l8_metadata and aquifer_l8_challenge for the node's signing key.
+//
+// A tool returns a whole response body up to about 1 MiB, or 330 KiB over HTTP. Of a larger one, it returns the first
+// 64 KiB with body_truncated, and the node still sends the job's webhook.
 package mcp
 
 import (

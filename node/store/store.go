@@ -11,8 +11,80 @@
 // locations while its first attempt is open, and Interrupted reports it after a restart.
 //
 // The API calls a tenant queue a lane, a queue kind (jobs or webhook deliveries) a line, and a sequence number an order. An
-// attempt is open from its recorded start until its outcome is recorded. A delivery is settled once it has a final state. See
-// docs/internals/storage.md for the design.
+// attempt is open from its recorded start until its outcome is recorded. A delivery is settled once it has a final state.
+//
+// # Writing a store
+//
+// node.Deps.OpenStore may return any Store that passes storetest.Run, and for drain mode storetest.RunLedger. When
+// Settle records that a webhook has failed or was rejected, the store must keep the job for at least
+// node.StoreOptions.FailedTTL, so that an operator can redeliver it. To wrap a built-in store, pass it that and
+// StoreOptions.History.
+//
+// Some features need optional interfaces or methods. A feature needs all that its item names. The single methods have
+// the signatures and contracts of pebblestore.Store. Without them:
+//
+//   - [Delayer]: the node rejects delayed jobs.
+//   - [Orderer]: it rejects jobs with an order key.
+//   - [Grouper]: it rejects jobs with group or after.
+//   - [Deleter], [Delayer] and Import: it rejects batches.
+//   - [Rewriter]: it rejects the redelivery of a webhook with new headers or a new host.
+//   - [ResultKeeper]: a result keeps 64 KiB unless AQUIFER_RESULT_MAX_BYTES is set, and jobs start even if results fill
+//     the disk.
+//   - [PayloadReader]: a large result passes through memory and a temporary file on its way to each reader.
+//   - [Indexer] and [ResultKeeper]: finished jobs stay only for their minimum retention, and one user can fill the
+//     store. A rerun takes no idempotency key, and a crash during a redrive can run a job twice.
+//   - [CredentialRemover]: completed jobs in the history keep their credentials.
+//   - [KeyKeeper]: a job that is deleted for room frees its idempotency key.
+//   - [KeyValues]: usage, the owners of a provider's objects, revocations and the drains of regions are kept only in
+//     memory and on the cluster's other nodes.
+//   - [Deleter] and Finished: lowering the retention does not delete earlier jobs from a full store.
+//   - Finished and Import: a handoff moves unfinished work, but does not copy finished jobs. Replication needs them and
+//     [Delayer].
+//   - ReplicationState and SetReplicationState: a restarted node runs the expired jobs of an older Valkey snapshot
+//     again.
+//   - Disown, SetReplicationState, Import and [KeyValues]: the store does not know its node's ID, so a node on a copy
+//     of it runs the original's jobs.
+//   - Identity: a restarted node must wait for its own unconfirmed claims in Valkey to expire.
+//   - Failed: the node keeps running after the store has failed.
+//   - Full: GET /ready does not report a full store.
+//   - ReusableBytes, as in sqlitestore.Store: space that the store has freed inside its files does not count as room.
+//   - Checkpoint: GET /backup gives 404. In any case, aquifer restore reads only the files of the built-in stores.
+//   - The methods of redirect.Pins: Run fails if regions are configured.
+//
+// Files and batches are stored as jobs that are never sent. Jobs that wait for their order key or for a group are delayed until the
+// year 9999, so cancellations, handoffs and backups need no rule for them.
+//
+// # Which writes wait for a sync
+//
+// A built-in store is in sync mode if its flush interval is 0, which is the default, and otherwise in flush mode.
+//
+//   - In both modes: an insert with the durability Sync, a cancellation, a client's deletion, an operator's change to the
+//     replicated table, Offer, Adopt, Import and a new ledger batch. Another system acts on their results, so power loss must not
+//     undo them.
+//   - In sync mode: also every new job except a call that ends with its client, every target override, region pin and redelivery,
+//     and the deletion of reported jobs in drain mode.
+//   - Whenever its insert did: the end of a job with an order key, so that power loss cannot repeat it after its successor.
+//   - Never: other progress, such as the start or the outcome of an attempt. Waiting would cost throughput, and receivers must
+//     deduplicate anyway. Progress reaches the operating system before the node acts on it. In sync mode it reaches the disk within
+//     100 ms, or 5 ms for a job's outcome.
+//
+// # Results and history
+//
+// A job's state holds the first 64 KiB of its response, so a list never reads more. The whole body is the job's payload, which its
+// webhook and its readers share. If the result's Rest says so, the store keeps the payload until the job is deleted, and otherwise
+// only while a webhook may need it. Cutting a result deletes the payload and leaves the state alone, so a reader that finds no
+// payload shows the start as truncated.
+//
+// A state has two times: HistoryFrom ends the minimum retention, and ExpiresAt the history. A store only expires jobs, and the node
+// deletes them earlier for room. The entry of an idempotency key outlasts the time for which the key holds, so that the next job
+// with that key finds the one that it reruns. A redrive stores the rerun, the key's entry and the original's RedrivenAs in one
+// write.
+//
+// Each ended job has a [Digest] of about 100 bytes. Filters, the count of the history and the cluster read digests, and then only
+// the jobs that they need. A store from before digests gets them in the background, and filters read all jobs until then. The node
+// rewrites a completed job without its credentials if its digest lacks the flag Cleaned, and any later change to the job clears
+// that flag. The hashes of the original request then go into a first header with an invalid name, because v0.13.0 rejects a handoff
+// with a new field.
 package store
 
 import (

@@ -7,20 +7,21 @@ import (
 	"testing"
 )
 
-func TestTheTableOfWaitsHasEveryReasonAndOnlyExistingFiles(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/internals/waits.md")
+func TestThePackageCommentHasEveryReasonAndOnlyExistingFiles(t *testing.T) {
+	source, err := os.ReadFile("doc.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	lastColumn := strings.Join(regexp.MustCompile(`(?m)[^|\n]+\|$`).FindAllString(string(page), -1), "")
+	comment := strings.ReplaceAll(string(source), "\n//     ", " ") // each item on one line
+	reasons := strings.Join(regexp.MustCompile(`\): .*`).FindAllString(comment, -1), " ")
 	for r := None + 1; r < count; r++ {
-		if !strings.Contains(lastColumn, "`"+r.String()+"`") {
-			t.Errorf("no row has the reason %q", r)
+		if !regexp.MustCompile(`\b` + r.String() + `\b`).MatchString(reasons) {
+			t.Errorf("no item has the reason %q", r)
 		}
 	}
-	for _, file := range regexp.MustCompile(`[\w./]+\.go\b`).FindAllString(string(page), -1) {
+	for _, file := range regexp.MustCompile(`[\w./]+\.go\b`).FindAllString(comment, -1) {
 		if _, err := os.Stat("../../../node/" + file); err != nil {
-			t.Errorf("the page names a file that is not under node: %v", err)
+			t.Errorf("the comment names a file that is not under node: %v", err)
 		}
 	}
 }

@@ -1,5 +1,3 @@
-// Package waitreason names the reasons for which a job waits, and finds the one that explains most of a wait. The API, the command
-// line and the console all show these names.
 package waitreason
 
 // Reason is the cause of a wait. Its number is stored with jobs, so a new Reason goes at the end.

@@ -21,10 +21,17 @@
 //
 // The driver follows changes of the batch's route (destination.go), and cancels the batch of a revoked user (credentials.go).
 //
+// Removing a user's last user token cancels that user's batches, and removing an API token cancels those that were
+// created with it as their API key. A batch that was created with the client's own API key stores it until the batch
+// ends, and only a client with the same one sees the batch. After a change of the route's URL, the remaining lines go
+// to the new one. A line that exceeds the route's max_body or an eighth of the memory limit fails its batch at once.
+//
 // A result stays in its line's job. The output files are not stored, but are written from the jobs when they are read (results.go).
 //
 // # Clusters
 //
 // Handoffs and takeovers leave a batch's jobs on several nodes. A node reads what it lacks from its peers (lookup.go), so any node
 // serves any call.
+//
+// A batch waits up to 10 minutes for a stopped node that has some of its lines, so that none is paid for twice.
 package batches

@@ -17,8 +17,9 @@ const minLongWait = 100 * time.Millisecond
 // Abandon reports that the client of a queued or running call has given up. arrived is when that client began to wait. Abandon does
 // not end the call, and must precede its cancellation.
 //
-// While calls are abandoned after long waits for a slot, their queue serves the newest first. While abandoned calls hold all slots of a
-// target, one call of another tenant may exceed its concurrency limit.
+// While calls are abandoned after long waits for a slot, their queue serves the newest first. That begins with the
+// third such call, and ends after 10 s without one. While abandoned calls hold all slots of a target, one call of another
+// tenant may exceed its concurrency limit.
 func (q *Queue) Abandon(lane job.Lane, id job.ID, arrived time.Time) {
 	t := q.find(lane.Target)
 	if t == nil {

@@ -1,9 +1,32 @@
-// Package batchrun implements aquifer batch, a client of a node's Files and Batches API. See docs/guides/batch-command.md.
+// Package batchrun implements aquifer batch, a client of a node's Files and Batches API. See docs/guides/batches.md.
 //
 // A run checks the input and converts it into a spool of requests (input.go). Each request has a key, which is its hash (key.go).
 // The run sends those that have no successful result as batches (send.go), and appends their results to a journal (journal.go).
 // It then writes the output from the journal (output.go). The journal stays until the user discards it. It also takes in the
 // user's edits of the output (import.go, edits.go), so no rerun loses a result or an edit.
+//
+// # Input
+//
+// CSV and JSON may be gzipped, and in UTF-8 or in UTF-16 with a byte order mark. A line or a row may have 32 MB, and a
+// table in one JSON object 256 MB. Anthropic's requests may be lines or in {"requests": [...]}. Azure's lines go to
+// AZURE_OPENAI_ENDPOINT.
+//
+// A cell is sent as the sheet shows it, such as $1,200 or 007, and a merged cell gives its value to each of its rows. A
+// sheet that far values would stretch over more than 16 million mostly empty cells is rejected. An empty cell far to
+// the right of its row only loses its format.
+//
+// # Results
+//
+// Rows with the same prompt are separate calls, and each keeps its own answer. An empty answer, such as a refusal, has
+// an error but counts as answered. A failure inside a 200 counts as failed. In a CSV output, a field that a spreadsheet
+// would run as a formula gets a leading apostrophe.
+//
+// The journal holds no API key, and stays if the output is deleted or renamed. The temporary node finishes the calls in
+// flight and saves their answers even if the command is killed. Until it exits, the API key is in its private temporary
+// directory.
+//
+// A run also stops early if the target has never been reachable, or if the output's disk is full. If it is repeated
+// within a day, no answer is lost.
 package batchrun
 
 import (

@@ -2,6 +2,14 @@
 //
 // Prepare runs in aquifer run. It creates a CA and the command's environment. The Proxy runs in the node, on the command's listener.
 // It decrypts the connections to model APIs and hands their calls to the session. All other traffic passes through unchanged.
+//
+// The model APIs are the known providers, Ollama, the addresses found in the command's flags, files and environment,
+// and the hosts of the routes in --config. The CA is valid only for their domains. The command gets the proxy and the
+// CA in variables such as HTTPS_PROXY, SSL_CERT_FILE and NODE_OPTIONS, and the machine's other users cannot use the
+// proxy.
+//
+// Traffic that passes through, including gRPC, still uses the user's own proxy. A request above 32 MB is sent at once,
+// without waiting for the rate limits.
 package intercept
 
 import (

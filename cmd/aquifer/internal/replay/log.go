@@ -2,6 +2,10 @@
 //
 // A call has a Key, and its n-th repeat in a run has the n-th Slot of that key. A failed call releases its slot, so that an SDK's
 // retry does not count as a repeat.
+//
+// The key covers the method, the URL and the body, but no header. Two accounts that must not get each other's responses
+// therefore need different names. Only complete, successful responses are saved, including streams. The file is
+// NAME.responses in aquifer/runs under XDG_STATE_HOME.
 package replay
 
 import (

@@ -9,6 +9,29 @@
 //
 // The base URLs are the same in each run, so that a tool that caches responses by URL, such as promptfoo, keeps its
 // cache. A run with --resume waits for the calls that the previous run of that name has left in flight.
+//
+// # The command's variables
+//
+//   - OPENAI_BASE_URL, ANTHROPIC_BASE_URL, GOOGLE_GEMINI_BASE_URL, GROQ_BASE_URL, CEREBRAS_BASE_URL and CO_API_URL
+//     point at the node, unless the variable is unset and the command's flags, files or environment have another model
+//     address.
+//   - OPENAI_API_BASE does so if the user has set it, or if the command seems to call OpenAI itself.
+//   - AZURE_OPENAI_ENDPOINT, GOOGLE_VERTEX_BASE_URL, MISTRAL_BASE_URL and TOGETHER_BASE_URL do so only if the user has
+//     set them. AzureOpenAI in Node.js needs the first, because it prefers OPENAI_BASE_URL to the endpoint in its code.
+//
+// The secret in the base URLs is in ~/.local/state/aquifer/run-secret. Deleting that file changes it.
+//
+// Gemini CLI exits with 41 at a changed base URL if its settings select no way to authenticate, so --intercept is then
+// turned on for a command named gemini. LangChain reports tokens at a changed base URL only with stream_usage=True.
+//
+// # The node
+//
+// Commands get separate nodes if they differ in Aquifer's version, in TMPDIR, or in their variables for proxies and
+// certificates. The node ignores AQUIFER_ settings, and uses HTTPS_PROXY, which must be an HTTP proxy. It trusts the
+// system's root certificates, and on Linux those in SSL_CERT_FILE, REQUESTS_CA_BUNDLE, NODE_EXTRA_CA_CERTS and similar
+// variables.
+//
+// If the node is replaced, the command gets no saved responses for the rest of its run.
 package runner
 
 import (

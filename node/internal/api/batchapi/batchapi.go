@@ -3,6 +3,11 @@
 //
 // A handler returns the status of its response. If it has not responded, it returns 0 and an error, for which package api writes
 // the response. A status with an error means that the response was cut off.
+//
+// The route passes everything else to the provider, such as a file for fine-tuning. GET /files lists only the node's
+// own files, unless it asks for another purpose. A list gets 503 while a node of the cluster is down. With
+// allow_incomplete=true, it is partial instead, and names the missing nodes in incomplete. Deleting a batch leaves its
+// input file. Each line is sent with the API key and the headers that created its batch.
 package batchapi
 
 import (

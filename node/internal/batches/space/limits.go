@@ -1,5 +1,9 @@
 // Package space decides whether a user's batch data may grow. It keeps that data from filling the store, its volume or Valkey, and
 // one user from taking the room of the others. It does no I/O.
+//
+// Batch data may fill half of the store, and half of Valkey's maxmemory if the copies are there. One user may take two
+// thirds of what the others have left of that. Beyond it, uploads and new batches get 429 with the code batch_storage.
+// All batches wait while the disk, the store or Valkey is nearly full.
 package space
 
 import (

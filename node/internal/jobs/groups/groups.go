@@ -12,6 +12,23 @@
 //
 // A node keeps a small record for each group that it waits for. The record costs nothing until a member ends, unless
 // the unfinished members are on other nodes, which it polls.
+//
+// A follower waits while a node that may have jobs of its user is down, until that node returns or is taken over. A
+// node that may only be cut off delays all groups of its region, by default for a minute. A silent region delays only
+// the groups that were seen to have members there.
+//
+// Members may take half of the store beyond their minimum retention. If they take more, those of the larger groups
+// expire. If the results cannot be read for an attempt, it sends nothing, uses no retry, and has the error
+// group_unavailable.
+//
+// The search runs when a follower is accepted, and once its node's own members have ended. The follower stores what the first
+// search has found. If part of the fleet does not respond, the follower waits:
+//
+//   - For a member whose summary has the user or is unknown, until it returns, is taken over or is forgotten.
+//   - For any other member of its region, as an order key does, because a member that is cut off accepts jobs of any user. That
+//     does not apply if its port refuses connections.
+//   - For a region in which a search has found members, until it returns or is taken over.
+//   - For anything else, only while the search finds fewer jobs than an earlier one did.
 package groups
 
 import (

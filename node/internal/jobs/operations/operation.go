@@ -11,6 +11,23 @@
 //
 // The deletion of a user covers more than jobs. Its request calls Service.Store with the action DeleteUser, and
 // Config.Users removes her data at each node.
+//
+// A stored deletion keeps the jobs that were unfinished or had a pending webhook at its time. A request about one job
+// is stored too, but gets 502 or 503 until that job can be reached. The idempotency key of a deleted job gets 503 until
+// its node is back or taken over.
+//
+// A missed node is known to be stopped if it has reported its shutdown or was taken over. So is a member of the own
+// region whose port refuses connections, unless it still responds to gossip or reports to Valkey. Any other may still
+// run its jobs, which the response says. A node that has been away for over a day, or was forgotten, causes no new
+// operations.
+//
+// The fleet keeps up to 100,000 operations, and 10,000 for each user, of which 1,000 may be filters. One that waits for
+// no node stays listed until it expires.
+//
+// Operations are replayed in order, so a deletion covers a job that an earlier operation has cancelled, although the absent node
+// still had it queued. A later redelivery exempts its webhook with a record of its own. An operation for one region spares the jobs
+// that other regions send there later. With copies in Valkey, each operation is copied there too, because those copies outlast all
+// disks. A node that was missed writes a receipt once its sweep is done.
 package operations
 
 import (

@@ -1,4 +1,24 @@
 // Package retention deletes finished jobs before they expire, if the store needs their room.
+//
+// A job stays for its minimum retention, and then as history (job.History). History (history.go) deletes the oldest
+// completed jobs, and then the oldest failed ones, until three conditions hold:
+//
+//   - About MaxCompleted completed jobs of this node remain, and as many that other nodes have handed over.
+//   - The history takes at most half of the store's limit.
+//   - A tenth of that limit is free for new jobs.
+//
+// The history counts neither in db_bytes nor in the advised rate. The retention of a job whose webhook has failed
+// counts from the webhook's last attempt.
+//
+// A deleted job leaves its idempotency key (kept_keys.go). A repeat then gets job_gone, a plain call through a route
+// gets 409, and a model call runs again, because its client needs the response. The kept keys may fill a quarter of the
+// store's limit, so 1 GB keeps a day of 15 jobs a second. Beyond that, or if new jobs need their room, the oldest are
+// freed with a warning.
+//
+// Cleaner (credentials.go) removes what the API shows as redacted from the URLs and headers of completed jobs, within
+// about 10 minutes of their entering the history. It keeps Idempotency-Key, signatures such as X-Hub-Signature-256, and
+// the hashes that recognize a repeat and its caller. With AQUIFER_COMPLETED_TTL_SECONDS, a job has no history, and
+// keeps its credentials until it expires.
 package retention
 
 import (

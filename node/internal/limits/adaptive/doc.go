@@ -16,6 +16,10 @@
 // Probes are slow, so direct evidence overrules them: the requests that a server is seen to run at once (RaiseTo), and its own counts of
 // running and waiting requests (reports.go).
 //
+// A Limit starts at 8. If a server produces 400 tokens a second at 8, 700 at 16 and 710 at 32, it prefers 16. Timeouts,
+// rejections and late first bytes also lower it. A server that reports no queue gets twice its running requests, and
+// one with a queue gets a quarter more than it runs. One that reports its slots, as llama.cpp does, gets that number.
+//
 // Background requests, such as the lines of a batch, start at a limit of one and rise from there (background.go).
 //
 // Plain calls have a limit of their own, in package congestion. Limits holds both for one backend.

@@ -41,6 +41,9 @@
 //     the last of them, plus what corrections refund. The budget and the limits of API keys are described at StartMetered.
 //   - Finding the next dispatch takes logarithmic time in the number of flows. A waiting flow costs about 200 bytes.
 //
+// A Target remembers a tenant for at least ten minutes or 16,384 other tenants. A crawler that reuses its addresses
+// within that time is no newcomer, and gets a share for each.
+//
 // # Response headers
 //
 //	X-Aqueduct-Rps             the target's rate limit; 0 means MinRPS
@@ -49,7 +52,8 @@
 //	                           header: 2 from 70 %, 0.5 from 90 %, 0.25 from 97 %
 //	X-Aqueduct-Slow-Start      whether new flows, and the target after an idle period, start at SlowStartRPS
 //	X-Aqueduct-Account-Queue   whether each tenant gets its own queue; if so, the first two headers limit only that tenant
-//	X-Aqueduct-Max-Backlog     the backlog limit; only stored for the caller
+//	X-Aqueduct-Max-Backlog     the backlog limit; only stored for the caller. It expires like the first
+//	                           two, except while the target is down or paused and cannot repeat it
 //	X-Aqueduct-No-Retry        the job must not be retried
 //	Retry-After and similar    when the tenant may send again; read from failures only, see docs/reference/pacing.md
 //

@@ -15,4 +15,11 @@
 //   - An operator has taken it over or forgotten it, or its peers have taken it over.
 //   - It has crashed while it was idle, and was replaced: it has left the member list, and another member has started
 //     since. A job that it accepted in the second after its last report goes unnoticed.
+//
+// # Waiting for a pause
+//
+// A pause counts the answers that were running on recorded WebSockets as requests in flight. An answer is what a
+// backend sends within two minutes of a client's message, and ends after 10 s of silence. A feed that sends unasked is
+// no answer. The wait for answers ends after five minutes, or after AQUIFER_SHUTDOWN_TIMEOUT_SECONDS if that is set.
+// AQUIFER_WS_DRAIN_ANSWER_SECONDS can shorten it.
 package pauses

@@ -11,4 +11,7 @@
 //
 // modelapi.MayDiffer selects the responses that open a Case. The other backend must be in the same region, and no more
 // expensive.
+//
+// A call goes on to all other backends, and not only to one, if the backend's own API key is invalid, has no credit, or
+// has too low a rate limit for this one call.
 package refusals

@@ -6,6 +6,9 @@
 // A server also says nothing while it generates a response that is not streamed or a tool call that it buffers, or while it loads a
 // model. Such a call moves only if the server does not respond to any request, like a stopped process.
 //
+// A call moves once, after at least 10 s of silence. That applies to vLLM, SGLang, Dynamo, llama.cpp and Ollama. A call
+// that stalls at a paid provider does not move, because the provider would charge for both.
+//
 // The package has no clock, lock or goroutine. Only Server.Output may be called concurrently with the rest.
 package stall
 

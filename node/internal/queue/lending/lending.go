@@ -20,7 +20,42 @@
 // reaches. A lender serves its own region first, and each region keeps one slot, so no request waits for another
 // region, unless the limit is scarce.
 //
-// See docs/operate/shared-limits.md.
+// See "Shared limits" in docs/reference/pacing.md.
+//
+// # Scarce limits
+//
+// With regions, a limit is scarce if it is less than the number of regions times the nodes of the largest one. The
+// nodes with the lowest IDs own the slots. The rate and the cost budget go with the slots, and a slot moves only when
+// the request in it has ended.
+//
+// A starting owner waits about 3 s for the others to report their requests in flight. The slot of a lost owner stays
+// unused until the shares are divided again, and for 3 s more. If no node reports that it owns a slot, as when their
+// files differ, a node uses one of its own after 20 s, or after 80 s with regions. So does a node that is cut off from
+// only the owner.
+//
+// With shared: true, the reachable nodes keep one slot even if all belong to missing nodes. An automatic takeover frees
+// a missing node's share only if its address refuses connections, which proves that it has stopped sending.
+//
+// # Exceptions and costs
+//
+//   - A cost budget and a backend's limits are lent only while the lender sends that target nothing.
+//   - The max_concurrent of a route's backend is divided without turns: a share is rounded down, but each node that
+//     sends there keeps one slot. To hold such a limit exactly, write it for the backend's host under upstreams.
+//   - A cluster divides the limits of a route's backends even at a loopback address or with shared: false, and the
+//     capacity of a pool's members as with shared: true.
+//   - Regions do not share a limit if only one file lists the host and the other has different defaults, if they set no
+//     limit of the same kind, or if their backends' own limits differ.
+//   - A drained region lends its part while it runs, and loses it once it has stopped.
+//   - A gossip node that has not found its peers uses its region's whole part.
+//   - A lease is renewed four times a second for each host whose jobs wait. With 2,000 such hosts, that is 1.5 MB a
+//     second to each lender. Idle hosts cost no traffic.
+//
+// No node speaks for a region's part, so there is no leader to replace, and a lease that is not renewed ends after 2 s. A central
+// counter would be one more component that can fail, and its fallback would be a fixed share anyway. A route's owner keeps its
+// leases for five minutes after the last call. A node that has gained a slot waits 3 s for reports of orphans.
+//
+// Once a second, each node exchanges its list of members and a digest of its totals with one node of each other region
+// (queue/targets/totals.go). Until it has, it assumes that a listed region has the same totals.
 package lending
 
 import (

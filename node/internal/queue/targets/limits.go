@@ -3,6 +3,16 @@
 // A Policy combines the limits of the YAML file, the operators' overrides and the size of the cluster. The queues read it.
 // A Service changes the Policy and then reconfigures the queues. The Service also backs the /targets routes, which show,
 // pause and limit targets.
+//
+// A route with a single url shares its host's queue and limits, unless it has an API key, health_path, a Unix socket,
+// dns+, ca_file or server_name. If such a route sets neither rps nor max_concurrent and inherits only one of them, the
+// other has the default of jobs. The high defaults of a route cover its calls, also asynchronous ones, and the lines of
+// batches. They cover plain jobs only at a known provider, or at a host that has reported its quota or paces each
+// tenant itself.
+//
+// A starting node waits about a second for its peers' overrides before it starts its jobs, or up to 30 s if Valkey
+// lists running nodes that it cannot reach. An override for one node replaces that node's share of a total, which no
+// other node then takes. A loopback host is another server at each node, so each gets the whole limit of an override.
 package targets
 
 import (

@@ -1,4 +1,4 @@
-// Package hop carries a route's call to the same route in another region. See docs/guides/backends.md.
+// Package hop carries a route's call to the same route in another region. See docs/operate/regions.md.
 //
 // The other regions are members of the route's pool (pool/regions.go). A hop is the client's request under Prefix, signed by package
 // redirect, with an Envelope in a header. The node that receives it (or the route's owner there) serves it from its own backends. That
@@ -11,6 +11,10 @@
 //
 // A region keeps some capacity for its own users, so one that is itself overloaded takes no spilled calls. It never
 // passes a call on.
+//
+// A call keeps its user and its priority. It uses the API keys of the route in the other region. That region rejects it
+// if the first region's route has none, because such a route may admit clients without a token. If the other region
+// throttles the call, the first tries elsewhere. A call with an order key never hops.
 //
 // A 503 that is not throttled may have run. The first region then tries elsewhere only if the 503 came within a second
 // and a repeat is harmless. A GET and a HEAD are harmless, and so is a completion or embedding that uses no stored

@@ -5,6 +5,18 @@
 // the worker classifies its outcome. This package decides whether the client gets the response or the
 // job's events. It does not serve named routes (/via), and it is no forward proxy; for those see docs/guides/routes.md and package egress.
 //
+// A direct attempt waits for its host's limits ahead of the queued jobs, for at most the direct attempt's timeout. The
+// job is queued without an attempt, with the reason domain_degraded, if the target:
+//
+//   - is paused, or has had no room for that time;
+//   - already has jobs waiting, and no limit in its entry;
+//   - has an open circuit breaker;
+//   - has asked in a response header for a limit that the attempt would exceed.
+//
+// If no headers arrive in time, a request that is idempotent or not yet sent is cancelled, and queued or redirected. A
+// POST or PATCH that was already sent continues until the job's timeout, and fails without a retry if no response
+// comes. A queued job is held for a target that is down like any other, and its client waits as long.
+//
 // The webhook of a relayed result becomes pending when the result is recorded, but is held back while the client reads. If
 // the client receives the whole response, the webhook is not sent. If the client disconnects first, it is.
 //

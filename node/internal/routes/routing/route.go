@@ -28,7 +28,7 @@ type Config struct {
 	ResumeFor    time.Duration // how long a call outlives a hang-up of its client; 0 cancels it at once
 	LocalBatches bool          // the node serves OpenAI's Files and Batches API itself; see docs/guides/batches.md
 
-	// A route has one of URL, URLs, Backends and Pool. See docs/guides/inference.md and pools.md.
+	// A route has one of URL, URLs, Backends and Pool. See docs/guides/inference.md and backends.md.
 	URLs          string // base URLs of several backends, separated by spaces; they form a pool with the name of the route
 	Pool          string // ID of a pool whose members register themselves
 	MaxConcurrent int    // calls in flight at each of URLs; 0 means that the node finds the limit

@@ -3,6 +3,7 @@
 // A delivery is pending from the moment the job's outcome is stored until the delivery reaches a final state. The store records
 // this, so deliveries survive a crash or restart, and a receiver gets each result at least once. Every attempt sends the same body
 // and the same X-Aqueduct-Delivery-Id, which the receiver can use to detect duplicates.
+// Only a redelivery after a success can have a shorter body, if the store no longer has the whole result.
 //
 // The response determines the outcome:
 //

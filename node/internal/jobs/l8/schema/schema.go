@@ -2,6 +2,10 @@
 //
 // The check fails open: a job is accepted unchecked if its target's schema cannot be fetched or compiled, or if the check exceeds its
 // limits of time and memory.
+//
+// Those limits are 5 s for the fetch, and 750 ms and 64 MB for the check. Schemas follow draft 2020-12, and the
+// metadata must have a schema_hash. External references are not loaded, format is not checked, and patterns use Go's
+// syntax. If a target has no schemas, the node asks again after a minute. Duplicates are not checked.
 package schema
 
 import (
