@@ -1,4 +1,4 @@
-# An example cluster: three nodes, a target and a webhook receiver. See docs/operate/deploy.md.
+# An example cluster: three nodes, a target and a webhook receiver. See deploy/README.md.
 #
 #   docker compose up                      nodes discover each other by gossip
 #   docker compose --profile valkey up     nodes discover each other through Valkey

@@ -7,6 +7,9 @@
 //
 // The package does not discover the node's address, because the control plane uses the ping's source address. It accepts no
 // commands, and ignores everything in a response except the status. See docs/operate/control-plane.md.
+//
+// Any 2xx acknowledges a ping. The settings add the fields reserved_for, role and pools, on which only the control plane acts, and
+// drain mode adds drain_state.
 package registry
 
 import (

@@ -13,4 +13,10 @@
 // again and keep their membership in the meantime.
 //
 // All keys start with one prefix, which must not be shared between regions. See docs/operate/cluster.md.
+//
+// By default, a lease lasts 15 s, a promise 5 s, and an assignment until its tenant has been idle for 5 minutes. A refused
+// connection counts as a promise, because that process is gone. No node can join during an outage, and /health shows stale_since. A
+// tenant can then still have two owners, because Valkey may have placed it away from its ranking, and no promise binds a node that
+// joins or leaves. Key lookups prevent duplicates in that case. To bound its memory, a node keeps only the hash of a tenant's name
+// over 128 bytes, so such a tenant keeps its owner only while it sends requests.
 package valkey

@@ -9,7 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// The causes of a repeat, numbered as in "When a job runs twice" in docs/operate/replication.md.
+// The causes of a repeat that docs/operate/guarantees.md allows after a takeover.
 const (
 	caseDied      = "1, 2: in flight, or change not copied"
 	caseNotCopied = "2: change not copied without Valkey"

@@ -172,10 +172,10 @@ func TestImage(t *testing.T) {
 	}
 }
 
-// docs/operate/deploy.md describes every service of compose.yaml, and its commands use only existing services.
+// deploy/README.md describes every service of compose.yaml, and its commands use only existing services.
 // The optional load balancer is described with its recipe.
 func TestDockerPageMatchesComposeFile(t *testing.T) {
-	text, file := readFile(t, "../../docs/operate/deploy.md"), readCompose(t)
+	text, file := readFile(t, "../../deploy/README.md"), readCompose(t)
 	for _, name := range slices.Sorted(maps.Keys(file.Services)) {
 		if !strings.Contains(text, "`"+name+"`") {
 			t.Errorf("the service %s is not described", name)

@@ -16,6 +16,8 @@ func TestDocumentedDeployCommandsGiveAValidConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	pages, _ := filepath.Glob(root + "/docs/*/*.md")
+	recipes, _ := filepath.Glob(root + "/deploy/*/README.md")
+	pages = append(pages, recipes...)
 	var manual strings.Builder
 	for _, page := range append(pages, root+"/README.md", root+"/deploy/README.md") {
 		manual.WriteString(readFile(t, page))

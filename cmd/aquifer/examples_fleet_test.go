@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,13 +15,64 @@ import (
 	"github.com/aquifer-fleet/aquifer/internal/testkit/port"
 )
 
-// TestClusterExamples runs the examples of docs/operate/cluster.md against the three nodes that it starts.
-// The same nodes stand in for the cluster of compose.yaml; the only docker compose command supported is restart.
+// trialPrelude limits how long the page's loops wait, and stops the processes that the page has started.
+const trialPrelude = `
+trap 'kill $(cat *.pid) || true' EXIT
+polls=0
+sleep() { [ $((polls += 1)) -le 120 ] || exit 1; command sleep "$@"; }
+`
+
+// TestClusterExamples runs the sh blocks of docs/operate/cluster.md as one script. It starts three nodes, loses one with its
+// disk, and replaces it.
 func TestClusterExamples(t *testing.T) {
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Skip("the examples use curl, and curl is not installed")
+	}
+	t.Parallel()
+	nodes := addressesWithGossipPorts(t, 3)
+	r := &reader{t: t, url: "http://" + nodes[0], names: []alias{{"localhost:9000", freeAddresses(t, 1)[0]}}}
+	for i, address := range nodes {
+		r.names = append(r.names, alias{fmt.Sprintf("localhost:808%d", i+1), address})
+	}
+	var script strings.Builder
+	for _, b := range blocksOf(readFile(t, "../../docs/operate/cluster.md")) {
+		if b.language == "sh" {
+			script.WriteString(b.text)
+		}
+	}
+	out, err := r.shell(trialPrelude + script.String())
+	if err != nil || !strings.Contains(out, "took over 3 jobs") || !strings.Contains(out, "0 faults") {
+		t.Errorf("want a takeover of three jobs, and no fault at the end; got %v:\n%s", err, out)
+	}
+}
+
+// addressesWithGossipPorts returns unused addresses for which the gossip ports that aquifer init derives are unused too.
+func addressesWithGossipPorts(t *testing.T, n int) (list []string) {
+	t.Helper()
+	const gossipOffset = 8080 - 7946
+	spare := map[uint16]bool{}
+	for len(list) < n {
+		address := freeAddresses(t, 1)[0]
+		number := netip.MustParseAddrPort(address).Port()
+		if spare[number-gossipOffset] {
+			list = append(list, address)
+		} else {
+			spare[number] = true
+		}
+	}
+	return list
+}
+
+// clustersByHand has the examples of clusters that are set up without aquifer init.
+const clustersByHand = "testdata/clusters_by_hand.md"
+
+// TestStaticClusterRestartsUnderLoad runs the examples of clustersByHand against the three nodes that it starts.
+// The same nodes stand in for the cluster of compose.yaml; the only docker compose command supported is restart.
+func TestStaticClusterRestartsUnderLoad(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("the examples are curl commands, and curl is not installed")
 	}
-	text := readFile(t, "../../docs/operate/cluster.md")
+	text := readFile(t, clustersByHand)
 	f := newExampleFleet(t, text)
 	r := &reader{
 		t: t, world: newExampleWorld(t), names: f.names, orders: f.orders, env: []string{"FLEET=" + f.control.URL},

@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// TestGossipExample runs the gossip example of docs/operate/cluster.md and checks that each node lists all three members.
-func TestGossipExample(t *testing.T) {
+// TestGossipNodesFindEachOther runs the gossip example of clustersByHand and checks that each node lists all three members.
+func TestGossipNodesFindEachOther(t *testing.T) {
 	for _, tool := range []string{"curl", "openssl"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("the example uses %s, which is not installed", tool)
 		}
 	}
-	text, err := os.ReadFile("../../docs/operate/cluster.md")
+	text, err := os.ReadFile(clustersByHand)
 	if err != nil {
 		t.Fatal(err)
 	}

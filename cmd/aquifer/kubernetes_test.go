@@ -42,7 +42,7 @@ func TestKubernetesPodStartsAGossipNodeAndLetsItStop(t *testing.T) {
 		env = append(env, v.Name+"="+expand.Replace(v.Value))
 	}
 	// The page creates the secret. Each value is 32 random bytes in base64.
-	for i, m := range regexp.MustCompile(`--from-literal=(\w+)=`).FindAllStringSubmatch(readFile(t, "../../docs/operate/deploy.md"), -1) {
+	for i, m := range regexp.MustCompile(`--from-literal=(\w+)=`).FindAllStringSubmatch(readFile(t, "../../deploy/k8s/README.md"), -1) {
 		env = append(env, m[1]+"="+base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{byte(i)}, 32)))
 	}
 	cfg, warnings, err := node.FromEnv(env, "host")

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Creates or updates one node on AWS. See docs/operate/deploy.md.
+# Creates or updates one node on AWS. See deploy/aws/README.md.
 set -euo pipefail
 
 usage() {

@@ -1,4 +1,4 @@
-# Two nodes behind Canalis. See docs/operate/control-plane.md.
+# Two nodes behind Canalis. See deploy/canalis/README.md.
 #
 #   CANALIS_IMAGE=your-build-of-canalis docker compose -f deploy/canalis/compose.yaml up
 #

@@ -1,4 +1,4 @@
-# A fleet on Fly.io in front of GPU servers elsewhere, because Fly.io has no GPU Machines. See docs/operate/deploy.md.
+# A fleet on Fly.io in front of GPU servers elsewhere, because Fly.io has no GPU Machines. See deploy/fly/README.md.
 routes:
   llm:
     isolate_users: true

@@ -1,4 +1,4 @@
-# The route for deploy.sh --site. Set your application's name, port and a cheap page. See docs/operate/deploy-site.md.
+# The route for deploy.sh --site. Set your application's name, port and a cheap page. See deploy/site/README.md.
 routes:
   site:
     backends:

@@ -1,4 +1,4 @@
-# A three-node cluster. See docs/operate/deploy.md.
+# A three-node cluster. See deploy/k8s/README.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: aquifer

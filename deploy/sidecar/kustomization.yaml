@@ -1,4 +1,4 @@
-# A node beside an application, in its pod. See docs/operate/deploy.md.
+# A node beside an application, in its pod. See deploy/sidecar/README.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [deployment.yaml]

@@ -12,7 +12,8 @@ import (
 const Redacted = display.Redacted
 
 // Secret reports whether a header with this name usually holds a credential, such as Authorization, Cookie, X-Api-Key, X-Auth and
-// X-Hub-Signature. docs/operate/security.md has the rule.
+// X-Hub-Signature. It ignores case and punctuation. A name is secret if it ends in key, token or auth, has the word auth, sig, pass or
+// pwd, or contains one of the parts that are listed below. In a URL, so are the parameters code and appid.
 func Secret(name string) bool {
 	switch name { // every call of an SDK or a browser has these
 	case "Authorization", "X-Api-Key", "Cookie":

@@ -1,4 +1,4 @@
-# A web application behind Caddy and two nodes. Only Caddy's ports are published. See docs/operate/deploy-site.md.
+# A web application behind Caddy and two nodes. Only Caddy's ports are published. See deploy/site/README.md.
 name: site
 
 x-node: &node

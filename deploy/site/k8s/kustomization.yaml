@@ -1,4 +1,4 @@
-# A web application behind three nodes. Set the nodes' image in ../../k8s. See docs/operate/deploy-site.md.
+# A web application behind three nodes. Set the nodes' image in ../../k8s. See deploy/site/README.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: site

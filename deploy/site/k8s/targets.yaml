@@ -1,4 +1,4 @@
-# Set your application's port, a cheap page and your pods' range. See docs/operate/deploy-site.md.
+# Set your application's port, a cheap page and your pods' range. See deploy/site/README.md.
 routes:
   site:
     urls: ["dns+http://app:3000"] # a headless Service, so each pod is a backend

@@ -1,7 +1,12 @@
-// Package backup writes, serves, verifies and restores the backup of a node. See docs/operate/backup.md.
+// Package backup writes, serves, verifies and restores the backup of a node. See docs/operate/upgrade.md.
 //
 // A backup is a tar archive of regular files. The first is manifest.json, and the files that it lists follow in its order. The last
 // is SHA256SUMS, which has the format of sha256sum(1) and covers all others. Every later release must read this format.
+//
+// The manifest has the format version (1), the node's ID and the time. The entry store is the Pebble directory or the SQLite file,
+// websocket/ has the transcripts, and .l8-key and l8-trust/ are the signing key and the public keys of receivers. A key from
+// L8_PRIVATE_KEY is left out. So are expired and deleted data, the copies of other members' jobs, the registered members of pools,
+// and the long responses that the node keeps for clients that resume.
 package backup
 
 import (

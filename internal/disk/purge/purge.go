@@ -1,6 +1,14 @@
 // Package purge removes deleted records from the disk. A database deletes a record by hiding it, and keeps its bytes until it
 // happens to need the space. This package has the schedule of all stores, the purge of a Pebble database, and a copy of one that
-// has only its live records. See docs/internals/storage.md.
+// has only its live records.
+//
+// A purge follows a minute after a deletion or a start. A large one delays the next by up to 45 minutes, so that jobs keep their
+// speed, and none runs while the disk is full.
+//
+// Pebble's keys can remain in tombstones and in the manifest, so a Pebble key must never hold content. Job IDs, hashes, target
+// hosts and the IDs of WebSocket messages can thus outlast a purge. A snapshot would keep deleted values, so the stores use none.
+// An overwritten value leaves no tombstone, so after the removal of credentials the next purge compacts all job records to the last
+// level.
 package purge
 
 import (

@@ -4,6 +4,11 @@
 // A bundle changes only how requests travel. Each keeps its own headers, context and response, and its usual handler serves it.
 // Nothing waits for a timer or for an earlier request: a bundle holds the requests that were ready to run at the same moment, and
 // the member sends each response as soon as it has it.
+//
+// A bundle has up to 64 submissions, status polls and key lookups. If it fails, each of them gets that error. It is bounded in
+// bytes, because the member holds the responses in memory: a request of more than 8 KB goes alone, and the responses over 8 KB
+// share 96 KB. The sender repeats a poll alone if its response does not fit. Beyond twice that size, the member returns the
+// remaining polls unserved, so that it does not produce each large response twice.
 package bundle
 
 import (

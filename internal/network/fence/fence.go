@@ -1,6 +1,10 @@
 // Package fence limits where the requests of user tokens go. PublicOnly keeps them from private addresses. A Fence
 // keeps them from the backends of routes that limit or isolate users, because a job for such a backend would escape
 // both. A request's context carries these rules to package egress, which applies them to each redirect and connection.
+//
+// A user may still send jobs with an API key of their own to a known provider, or to a public backend for which the route has an
+// API key, because such a server checks API keys itself. Behind an outbound proxy, the node resolves a user's host name itself, and
+// allows a name that it cannot resolve within a second.
 package fence
 
 import (

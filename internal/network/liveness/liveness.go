@@ -8,6 +8,9 @@
 //   - Once it is lost, the other watched requests fail too. The kernel keeps a frozen process's connections open, so nothing else ends them.
 //
 // A peer that refuses connections is not silent, because requests to it fail at once.
+//
+// A peer is silent after 1.5 s without a response. One that has paused before gets up to 5 s, so that owners stay in place on a
+// busy machine.
 package liveness
 
 import (

@@ -8,8 +8,8 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// All data shares one keyspace. The first byte of a key gives its kind, and docs/internals/storage.md lists the kinds. Numbers in keys are
-// big-endian, so that keys sort numerically.
+// All data shares one keyspace. The first byte of a key gives its kind. Numbers in keys are big-endian, so that keys sort
+// numerically. The package comment has the rules that hold between the kinds.
 const (
 	kindAttempt      byte = 'a' // id -> open attempt
 	kindDue          byte = 'd' // ms, store.DueKind, id -> tenant queue; the retry schedule

@@ -8,8 +8,42 @@
 // that accepted jobs can continue. Any other failed write to the write-ahead log stops all writes until the store is reopened.
 // Reopening recovers every acknowledged write.
 //
-// The package does not migrate data. It rejects data from a newer version with store.ErrVersion. See docs/internals/storage.md for the key
-// layout and the design.
+// The package does not migrate data. It rejects data from a newer version with store.ErrVersion.
+//
+// # Format
+//
+// The format version is 2. keys.go lists the kinds of keys, apart from those in handoff_offers.go and region_pins.go. A record is a
+// version byte, CBOR with integer keys, and an eight-byte sequence number (codec.go). A new field of a job, its state or its
+// webhook needs no new version, but it needs a line in encode_records.go, which writes those records without reflection.
+//
+// The absence of a key also records state. A job without kindState was accepted by this node and has not completed an attempt. An
+// ended job with neither kindWebhook nor kindExpiry has a pending webhook that was never attempted. A job that skips the queue has
+// its first attempt instead of a queue entry and a deadline.
+//
+//   - Deadlines are separate from retries, because recovery reads all retries, and a million queued jobs have a million deadlines.
+//   - Queue, time-index and attempt keys use SingleDelete, so each must be written only once before its deletion.
+//   - A body over 256 KiB is stored in parts, because a compaction holds several copies of each value. Earlier releases stored any
+//     size under kindPayload.
+//   - The digest of an unsuccessful job is stored twice, so that a search for failures passes no other job.
+//   - The tombstone of a handoff is kept for two to three days.
+//   - The names of pairs start with u for usage, o for the owners of objects, state/ for replicated records, and rk/ or rm/ for the
+//     keys of other regions. Two more are members and had-tokens.
+//
+// # Concurrency
+//
+// One committer merges the queued changes into a batch, so queue entries become visible in order, on which package queue relies. A
+// writer locks the job ID or the idempotency key until its change completes, so what it has read stays valid, and a repeated
+// submission gets the existing job only once that is durable. Reads take no locks. They fetch the state, then the delivery, and
+// then the job, so each is at least as new as the one before it.
+//
+// # Failures
+//
+// The ballast has up to 72 MB, and writes block if it runs out. Pebble compacts only when data arrives, so a full store forces a
+// compaction. On a volume under 1 GiB, the base level takes a sixteenth, because a compaction of L0 may rewrite all of it. In sync
+// mode a failed sync freezes the store, also if the file system reports a full disk only then, as Btrfs does under a quota.
+//
+// Reading a corrupt job fails, and lists skip it. If it was already released, it blocks its order key until a restart. With
+// replication, a restart on an empty disk restores it.
 package pebblestore
 
 import (

@@ -4,7 +4,44 @@
 // log (WAL), so an acknowledged write survives a process crash. Power loss can lose only the writes within the SyncLag that Usage
 // reports. If FlushInterval is 0, a new job is synced to disk before it is acknowledged.
 //
-// Open migrates a file with the legacy jobs table, and rejects any other database. See docs/internals/storage.md.
+// Open migrates a file with the legacy jobs table, and rejects any other database.
+//
+// The driver is modernc.org/sqlite, which needs no cgo. Up to 32 writes that wait for the connection share one transaction. A
+// ballast file of up to 16 MiB lets the node start on a full disk, where accepted jobs wait. An embedded node cannot combine this
+// store with Deps.FS. SQLite loads a value whole, so a large payload passes through a memory budget into a temporary file.
+//
+// SQLite's secure_delete misses the copies that rebalancing leaves in a page, so a purge zeroes unused bytes. It skips the end of a
+// live row's last overflow page, which can hold data that was deleted on a full disk or by an earlier release.
+//
+// # Schema
+//
+// schema.sql describes each table. The header's application_id is 0x41514652 ("AQFR"), and its user_version is the schema version,
+// 1. To change the schema:
+//
+//   - A new field of a request or a state needs no new version, because those are CBOR records.
+//   - Neither does a table or a column that earlier releases can ignore. The tables pairs, ordered and kept_keys are created with
+//     their first rows, and Open adds the table grouped and the column states.digest.
+//   - Any other change to the existing tables needs a new schemaVersion, and an upgrade step in Open.
+//
+// # Legacy files
+//
+// A legacy file has a table jobs with the columns id, user_id, idempotent_key_hash, url, method, body, headers, webhook_url,
+// status, created_at and expires_at. The columns execute_before, max_retries, attempts, webhook_max_retries, result and
+// webhook_delivery are used if present. Other columns are ignored, and other tables stay. A row is a webhook if webhook_delivery is
+// 1, or, without that column, if its webhook_url is empty. Open converts the table in one transaction, so an interrupted migration
+// starts again.
+//
+//   - A queued or in_flight job is queued under the same ID, in order of creation. Past attempts are deducted from max_retries. Its
+//     deadline is execute_before, or else expires_at.
+//   - A completed or failed job is kept with its result until expires_at, and dropped if that has passed.
+//   - An unfinished job without an HTTP url fails, which its webhook reports. It shows the URL http://unknown.invalid/.
+//   - A pending webhook becomes the delivery of the job that it reports. If that job has expired, it returns with that URL. A
+//     webhook whose body is not a job's result becomes a job that posts the body unchanged.
+//   - A row with an invalid id, status or headers fails Open. The error names the row, and the file is unchanged.
+//
+// The legacy table has only the SHA-256 hash of each idempotency key, so the store looks up each submitted key by that hash too.
+// Legacy IDs are random, so lists show migrated jobs out of order. Those jobs have no history of attempts. A handoff sends a
+// migrated job with a shared key to its user's owner, which may not be the key's owner.
 package sqlitestore
 
 import (

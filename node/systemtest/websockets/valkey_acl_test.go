@@ -19,7 +19,7 @@ func TestNamedFleetStaysUnderItsName(t *testing.T) { useEveryFeature(t, "shop") 
 
 // useEveryFeature runs two nodes under the manual's ACL, which it narrows to the fleet's name if there is one.
 func useEveryFeature(t *testing.T, name string) {
-	page, err := os.ReadFile("../../../docs/operate/valkey.md")
+	page, err := os.ReadFile("../../../docs/operate/replication.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,12 @@
 // open only for reading.
 //
 // A second store on another node can keep a copy of each transcript: see copy_source.go and copy_target.go.
+//
+// The database shares the job store's volume, and has no ballast, because a job's delivery can wait in the job store. On a volume
+// under 1 GiB, its levels, tables and purge steps shrink in proportion, because a compaction needs free space for all its output. A
+// compaction without room fails alone, and is retried after 5 s. It leaves up to 16 MiB free, because Pebble must flush its logs at
+// the next start before it deletes leftover tables. If 16 sublevels collect in L0 meanwhile, writes fail, so that a write stall
+// cannot block reads.
 package pebblelog
 
 import (

@@ -2,6 +2,10 @@
 //
 // The nodes' environment files are the record of the fleet. A later run edits single lines, so that the operator's changes
 // stay, and it never replaces a secret.
+//
+// A new node's file is a copy of a peer's. A DB_PATH that names the peer gets the new ID instead, and one that two nodes of a
+// machine would share gets a folder for the new node. An edit that fits only the peer, such as its gossip address, returns to the
+// default with a note. A new fleet gets a random AQUIFER_FLEET_NAME, which added nodes copy.
 package fleetfiles
 
 import (

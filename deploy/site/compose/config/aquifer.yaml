@@ -1,4 +1,4 @@
-# Set your application's port and a cheap page. See docs/operate/deploy-site.md.
+# Set your application's port and a cheap page. See deploy/site/README.md.
 routes:
   site:
     urls: ["dns+http://app:3000"] # each container is a backend

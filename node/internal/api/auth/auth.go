@@ -3,6 +3,11 @@
 //
 // A request is authenticated once, by the node that the client calls. That node removes the token, and signs the requests that
 // it sends to other nodes with the peer secret.
+//
+// Without tokens, a submission from an untrusted network gets 503 with the node state draining instead of 403, because gateways and
+// control planes keep a job only after that response. /ready, /health and the L8 endpoints serve any network. With tokens, so do
+// /openapi.json, the console's files and the A2A agent card. A user token's WebSocket session "chat" appears to the backend and to
+// operators as "user:ada:chat".
 package auth
 
 import (

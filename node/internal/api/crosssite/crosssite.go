@@ -2,6 +2,10 @@
 //
 // A page has three ways to try: a cross-origin request, a DNS name of its own that it points at the node (DNS rebinding), and
 // HTML that the node relays from a target. Requests of other programs are not checked.
+//
+// Following a link is allowed, unless it leads to /via/. A browser's request to /via/ without an Origin, as an img tag sends it, is
+// rejected if it uses plain HTTP and an address other than loopback, unless it has a token or an X-Aqueduct header. A program that
+// sends a browser's headers counts as a browser.
 package crosssite
 
 import (

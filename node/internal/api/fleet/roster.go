@@ -193,5 +193,5 @@ func (r *Roster) Diagnose(f *fleetwire.Findings) {
 	f.Faultf("Another fleet uses this fleet's key names in Valkey, so each can mistake the other's jobs and chats for "+
 		"its own. Its node %s shares no secret with this fleet. Stop one of the fleets, and start all of its nodes "+
 		"with a new name in AQUIFER_FLEET_NAME. Its transcripts do not move, "+
-		"so read docs/operate/valkey.md first.", node)
+		"so read deploy/valkey/README.md first.", node)
 }

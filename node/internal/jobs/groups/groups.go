@@ -22,13 +22,8 @@
 // group_unavailable.
 //
 // The search runs when a follower is accepted, and once its node's own members have ended. The follower stores what the first
-// search has found. If part of the fleet does not respond, the follower waits:
-//
-//   - For a member whose summary has the user or is unknown, until it returns, is taken over or is forgotten.
-//   - For any other member of its region, as an order key does, because a member that is cut off accepts jobs of any user. That
-//     does not apply if its port refuses connections.
-//   - For a region in which a search has found members, until it returns or is taken over.
-//   - For anything else, only while the search finds fewer jobs than an earlier one did.
+// search has found. Apart from the cases above, it waits for a silent member or region only while a search finds fewer jobs than
+// an earlier one did.
 package groups
 
 import (

@@ -20,4 +20,13 @@
 // confirms them all. A 4xx or 503 means that the peer stored nothing. After 400 or 413 the Giver splits the batch in halves. Both
 // sides reject unknown fields, so an older node never silently drops what a newer one stored. Such a job stays whole on the
 // sending node. TestLastReleaseDecodesEveryField checks what the last release accepts.
+//
+// The finished jobs that hold an idempotency key go first, then the other recent ones, and then the history, which gets half of the
+// time that is left. Whole results are sent only during the first half of the time. The log line "work handed over" counts the keys
+// that were not copied in keys_left. In the line "stopped", of_those_finished is the part of left_on_disk that has finished, and
+// left_on_disk includes the copies that the node holds for a dead ward. A node that sees no ready peer counts only its unfinished
+// work.
+//
+// job.Job.Moves counts a job's handoffs and is the version of each copy, so sending a job twice changes nothing. A job stays if the
+// peer has another one under its idempotency key.
 package handoff

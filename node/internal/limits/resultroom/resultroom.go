@@ -4,6 +4,13 @@
 // short, a Guard first deletes the history, and then cuts the results that webhooks have delivered. If that is not enough,
 // it keeps jobs from starting, which leaves the store the room to record deliveries. Shares keeps one user from
 // taking all of the store's limit.
+//
+// A cut result keeps 64 KiB, and the oldest go first. Jobs usually stop at 256 MB of free space, and /ready then fails. A response
+// that has arrived and does not fit waits a minute for room before its job fails.
+//
+// Once the store is nine tenths full, a user who holds more than the room that is left is rejected. If results are most of what
+// that user holds, the user's queued jobs wait too. A user holds the requests and results of all jobs that are unfinished or within
+// their minimum retention, before compression. Each node counts for itself.
 package resultroom
 
 import (

@@ -4,6 +4,14 @@
 //
 // Admit checks a call before it becomes a job, and marks it. Wrap makes the attempts of a marked call: it records the
 // owners of new objects, filters lists and checks the messages of a WebSocket. A job's stored response is therefore filtered too.
+//
+// A lenient route recognizes a model API by a known provider's host, by settings such as models, by its list of models, or by a
+// path such as /v1/files. Another API with such paths keeps its lists, unless they have a provider's form, and api: http exempts it
+// from all checks. On such a route, a file that a model has written has no owner. A body that cannot be read gets 400. Another
+// user's object fails only its own line of a batch, but closes a WebSocket. A Gemini batch must have its requests in its body,
+// because the node cannot check what a file refers to.
+//
+// The owner of a response is kept for 31 days, and that of a file until it is deleted. Regions do not share those records.
 package isolation
 
 import (

@@ -8,6 +8,14 @@
 // operator accepts it: see losses.go.
 //
 // The table is no failure detector: it decides neither who owns a tenant, nor how long a new job waits for a silent member.
+//
+// While a node is away, responses say that they are incomplete. A lookup or a cancellation by job ID gets 502 or 503 instead of
+// 404, and GET /results names absent_nodes. A filter, a pause or a limit acts on the other nodes and then fails. A region's drain
+// does not finish, and a list of batches or files gets 503.
+//
+// The table has blind spots. If a whole cluster stops and fewer nodes start, those may count the others as away. A node that has
+// accepted jobs while all others were down may not count as away. A loss is counted from the node's last report, which lacks the
+// jobs of about the last second, and the restore of an old backup is not seen as one.
 package census
 
 import (

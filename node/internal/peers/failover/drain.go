@@ -200,7 +200,7 @@ func (d *drain) countLeft(ctx context.Context, p *progress) error {
 	}
 	if held := d.HeldJobs(); held > 0 {
 		p.Left += held
-		p.Waiting.add("node "+d.NodeID+" holds them for the former node of its volume. See docs/operate/backup.md#move-or-clone-a-volume", held)
+		p.Waiting.add("node "+d.NodeID+" holds them for the former node of its volume. See docs/operate/upgrade.md#move-or-clone-a-volume", held)
 	}
 	if d.hasValkey() {
 		p.Left += d.Copies.Status().JobsToAdopt

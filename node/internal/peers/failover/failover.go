@@ -6,6 +6,25 @@
 // direct requests and searches (lookups.go). Which node has a job is decided as within a cluster, by Valkey or by the handoff.
 //
 // Service.mu and the mutexes of its parts are never held during a call to another node, and never two at a time.
+//
+// A region is taken over automatically once more than half of the regions confirm its silence, which includes a region whose nodes
+// were all stopped without a drain. Regions that are asleep, drained or already taken over do not count. A takeover fails while any
+// node of the region responds or reaches Valkey. It needs the same Valkey, encryption keys and replication group in both regions.
+//
+// A node that has lost both Valkey and more than half of three or more regions expects a takeover. After about 3 s it stops
+// starting replicated jobs and their webhooks. If the other regions and Valkey are gone for good, only a restart with
+// AQUIFER_REGION_FAILOVER=off releases them.
+//
+// A move never bypasses a pause. The jobs of a host that was paused only in a lost region stay in Valkey until an operator resumes
+// the host in the fleet, or pauses it in the new region too. A job that waits in Valkey is cancelled only when a node gets it, and
+// later jobs with its order key wait for it. A host name that does not resolve counts as private. Usage, the limits of an override
+// and the owners of objects do not move.
+//
+// After a move, the old region's filters find the jobs for 32 days, and GET /results for two. A job that a drained region passes on
+// counts as accepted by the new region, and one that it cannot pass on gets 503. The regions involved search each other for
+// idempotency keys and order keys for about a day. Each new job waits for that search while jobs move, and for a minute afterwards.
+// With automatic failover and copies in Valkey, order keys are searched at all times. Of two jobs that different regions have
+// accepted, the nodes' clocks decide which is the earlier.
 package failover
 
 import (

@@ -18,4 +18,19 @@
 // Any majority that responds to the holder is silent for the ward, because a member that the ward reaches has seen it.
 //
 // Having no holder is an ordinary state. The node then goes on as it does without replication.
+//
+// # Copies
+//
+// The copies are in a Pebble database of their own, in the folder copies of the store, also beside a SQLite file (database.go).
+// Backups leave it out. A commit waits for the operating system. The disk is synced every second, and before a takeover adopts a
+// job. A copy lasts as long as its job, and a deletion or the removal of credentials reaches it.
+//
+// The copies of jobs take at most a third of the space that nothing else uses, and at most AQUIFER_DB_MAX_BYTES. Those of finished
+// jobs give way first. If the unfinished ones do not fit either, the ward chooses a member with twice the room, or else they lack a
+// copy. A ward on an empty disk fails /ready while it restores, for up to five minutes. The holder has no copy of its usage
+// figures.
+//
+// A ward suspends its copied jobs after about 4 s. Members that have stopped cleanly or refuse connections do not count as silent,
+// and a suspended job without a deadline of its own does not expire. The list of taken jobs lasts seven days. A redrive asks the
+// holder of an absent node whether that node has already run the job again, and gets 409 if the holder cannot tell.
 package holder

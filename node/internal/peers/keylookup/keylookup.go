@@ -5,10 +5,26 @@
 // therefore asks the peers that have jobs of the same user. The key stays with its job and expires with it, so nothing is stored.
 //
 // Each node keeps a summary of the tenants whose jobs it can hold, and a copy of each peer's summary. A peer that hangs therefore
-// affects only the tenants in its summary. Their new keys are unknown until it responds, dies or is given up. See
-// docs/internals/cluster.md.
+// affects only the tenants in its summary. Their new keys are unknown until it responds, dies or is given up.
 //
 // The same summaries and requests find the jobs of an order key, for package keyorder.
+//
+// A node asks even with shared idempotency, because Valkey may have lost data. It marks the key as busy first, so of two nodes that
+// get it at once, at least one sees the other. For a peer that does not respond, it asks that peer's holder, or Valkey.
+//
+// A summary is a Bloom filter of 256 KB, which peers poll every 2 to 5 s. It loses precision beyond about 100,000 tenants. A tenant
+// leaves it about 20 s after its jobs have returned to their owner, and then costs no lookups. A peer without a known summary can
+// hold any tenant, so a starting node is not ready until it has exchanged summaries with each running peer, or for 2 s. Summaries
+// lag, so a new tenant's first lookup goes to three witnesses, which its hash picks. They name the members that may have the
+// tenant.
+//
+// The lookups that arrive while one is under way to a peer travel as one list, after its response or at most 50 ms. A submission
+// waits 250 ms for a peer that cannot hold its key. The request then goes on without the submission, because ending it would close
+// a connection and add to an overload.
+//
+// A stopping member first sends every peer eight bytes of the hash of each key that it holds, and withdraws the list once all those
+// jobs are copied. A listed key that no node has gets 503. Valkey can confirm such a key, but cannot show that it is free, because
+// it keeps only the minimum retention.
 package keylookup
 
 import (

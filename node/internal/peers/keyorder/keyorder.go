@@ -6,7 +6,25 @@
 //
 // The reason is that a key cannot be kept on one node. A handoff or a takeover moves 10,000 jobs in many steps and may stop after
 // any, and a call goes to the owner of its route instead of its user. With this rule, no code that places or moves jobs needs to
-// keep their order. See docs/internals/cluster.md.
+// keep their order.
+//
+// The search is a key lookup, and the waiting node then follows the node of the earlier job with a long poll. While a member that
+// can hold an order key does not respond, that key starts no job. This includes a key whose last job there ended in the previous
+// two minutes, because a member that is only cut off may have accepted the next. If no node has that member's summary, all keys
+// wait. They wait until the member returns or is taken over, but for at most a minute if it does not replicate, and not at all if
+// it has stopped without ordered jobs.
+//
+// New jobs are accepted meanwhile, and held. They are numbered after the copies in Valkey and after the fastest clock among the
+// members, which every lookup carries. A node that has had no contact with the absent member since its own start lacks that
+// member's clock. Without Valkey, the order then needs clocks that differ by less than the time between two jobs.
+//
+// A held job may repeat one that the absent member has, in which case it ends with that job's result (package duplicates). Until it
+// starts, a mark in the store has two effects:
+//
+//   - If a handoff or a takeover brings the original to the same store, the original gets the idempotency key and keeps its place.
+//   - The job moves to another region only once no member is absent, and no member has its original.
+//
+// An ordered call never goes to another region, which could stop responding and run it late.
 package keyorder
 
 import (

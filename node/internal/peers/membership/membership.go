@@ -1,6 +1,10 @@
 // Package membership makes a node a member of a cluster. The cluster packages work with members and routing keys and have
 // no notion of jobs. This package connects the two sides: it runs the membership provider, routes API requests to the
-// nodes that own them, reports the node's active tenants, and hands off work at shutdown. See docs/internals/cluster.md.
+// nodes that own them, reports the node's active tenants, and hands off work at shutdown.
+//
+// All jobs of one user have one owner, whatever API keys they carry. A job with a shared idempotency key has the owner of that key.
+// There is no index of job locations: a job's ID identifies the node that accepted it, and a lookup asks the others only if the job
+// is not there.
 package membership
 
 import (

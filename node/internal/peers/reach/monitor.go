@@ -12,6 +12,10 @@
 //   - Work that has already moved, which could otherwise move back and forth.
 //   - Delayed work, until it is due.
 //   - The requests of a batch, large uploads, /websocket sessions, and work for an http URL behind an outbound proxy.
+//
+// A job whose last attempt failed only because its node was cut off gets another attempt, even with max_retries 0. If a node
+// reaches neither peers nor targets, each retry waits up to two minutes for its network to return, so that a short outage fails no
+// job.
 package reach
 
 import (

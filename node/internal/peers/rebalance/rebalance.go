@@ -23,6 +23,21 @@
 // key keep their order even then.
 //
 // Finished jobs return too, and without those waits; see FinishedMover.
+//
+// A finished job lives on its tenant's owner, so that a new idempotency key needs no lookup. A node scans its digests when the
+// members change or jobs arrive, and otherwise every 5 s, or less often in a large store. It returns the jobs of others in three
+// steps:
+//
+//   - It asks the owner which of them it has with all their changes. A member that returns with its disk has nearly all.
+//   - It sends the rest. The owner merges each with its own copy: the later redrive wins, and so does the later delivery.
+//   - It asks again, and deletes the confirmed jobs that have not changed meanwhile.
+//
+// Until then the owner may show an earlier state, so a redrive or a redelivery by filter asks the members for changed copies. A job
+// stays where it is while its owner is full, in drain mode, and under a control plane that places tenants.
+//
+// A deleted job may have a copy on an absent disk if it is older than the last change of the members, or than the last move between
+// regions. It then leaves a tombstone in package fleetstate until it would have expired. A node of any region deletes its copy when
+// it gets that record.
 package rebalance
 
 import (

@@ -9,6 +9,13 @@
 // versions. A missing record lets a job run twice, so a member keeps a mark for each sender, in the same write as the
 // records: it has all of that sender's changes up to the mark. The sender continues from there after a restart of
 // either side, a lost disk or a failed write (resync.go). Until it has, Lookup reports its region as incomplete.
+//
+// A record has about 60 bytes. Together they take up to a tenth of the store, and aquifer fleet shows a notice if the oldest must
+// make room. They are the store's pairs under rk/, and the marks are those under rm/.
+//
+// While the job's region is silent, a repeat of a finished job is a duplicate without a result. A repeat of an unfinished one gets
+// 503, unless Valkey has its copy. A call through a route cannot join a job in another region, so it gets an error that names the
+// job. Without Valkey, a repeat that demands the durability replicated gets 503 until the job has finished.
 package regionkeys
 
 import (

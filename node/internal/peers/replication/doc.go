@@ -24,4 +24,8 @@
 //
 // After an outage of Valkey, the wait before a takeover starts again. A job that is taken over joins the end of its
 // tenant's queue.
+//
+// A transition is copied within milliseconds, and the job does not wait for that. A job whose body exceeds 32 MB is not copied, and
+// does not count in jobs_without_copy. Besides jobs, Valkey gets a node's usage figures, its stored operations and the owners of
+// objects. No place gets its pins of redirected requests, or the jobs that it has yet to report in drain mode.
 package replication

@@ -6,6 +6,29 @@
 // node starts. Claims travel with the probes of package keylookup.
 //
 // Nothing depends on there being only one owner: key lookups prevent duplicate jobs, and leases keep the total within the limits.
+//
+// A route has an owner if it has an API key, limits of its own, or one of the settings pool, listen, api: http, max_concurrent:
+// auto and users. On any other route, a call goes to its user's owner. A claim ends after five idle minutes. The next owner must
+// learn the quotas and the contents of the prompt caches again.
+//
+// # Calls that bypass the owner
+//
+// While no member reports a limit, each node sends plain calls and web requests straight to the backend. max_concurrent: auto
+// counts as no limit while the backend keeps up. These calls still go through the owner:
+//
+//   - All calls of a route with a fixed limit, users, API keys, or a backend to spill to.
+//   - All calls of a route whose backend has reported a quota or a limit, or has rate-limited a call in the last ten minutes.
+//   - Model calls, and calls that a repeat can join: those with an idempotency key, and those of a route with resume_for.
+//   - MCP's sessions, and its other requests if the route can reach several servers.
+//   - Chats with replay, and calls that are not web requests, if each machine has its own backend at localhost.
+//
+// Reports travel with the probes, which takes about 2 s. A node that gets a rejection acts at once, because each node would
+// otherwise search for the backend's limit on its own. It forwards new calls, and moves those that wait, unless they came through a
+// route's own port. They carry their wait in X-Aquifer-Waited-Ms, so that max_wait does not start again.
+//
+// An upload is not forwarded, because a signature covers the whole body. The node sends it within its own share of the route's
+// slots. If it has none, it holds a slot at the owner through /internal/slot/. A node also sends calls itself once too many are on
+// their way to the owner: 2,048, or 128 MB of bodies, with a memory limit of 1 GB. More memory raises both, the calls up to 10,000.
 package routeowner
 
 import (

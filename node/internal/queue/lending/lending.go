@@ -52,7 +52,7 @@
 //
 // No node speaks for a region's part, so there is no leader to replace, and a lease that is not renewed ends after 2 s. A central
 // counter would be one more component that can fail, and its fallback would be a fixed share anyway. A route's owner keeps its
-// leases for five minutes after the last call. A node that has gained a slot waits 3 s for reports of orphans.
+// leases for five minutes after the last call.
 //
 // Once a second, each node exchanges its list of members and a digest of its totals with one node of each other region
 // (queue/targets/totals.go). Until it has, it assumes that a listed region has the same totals.

@@ -15,6 +15,28 @@
 //
 // The tokens are counted at most once. The owner counts them unless the last report says that the carrier has, or the
 // carrier has stopped responding.
+//
+// An order is a request of its own, because a proxy between two nodes may drop an interim response. Its connection also shows each
+// node when the other dies. The reports replace each token's event with an empty one, which keeps the count for estimates. Where
+// the owner looks for the IDs of objects, they hold every event, in batches.
+//
+// # Which calls are carried
+//
+// A node carries model calls that ask for a stream, unless the route's recent streams had fewer than about twelve events. On a
+// site, it carries requests that accept text/event-stream, and those to a path that has lately streamed. The owner relays these
+// itself:
+//
+//   - Calls with an idempotency key, model calls on a route with resume_for, answers that a page can resume, and MCP.
+//   - Calls to a backend at localhost, unless the nodes share a machine, and calls from or to another region.
+//   - Calls to a backend that the carrier lacks, cannot connect to, or has another API key for.
+//   - Calls whose body the owner keeps on disk, or changes if it is over 768 KiB, as it does to rename a model.
+//
+// # Failures
+//
+// If the owner dies, a call that still waited in its queue gets 504. A stranded stream cannot be cancelled or retried, and does not
+// count against its user's max_concurrent. Its job ends as failed, although the client has the response. If the carrier dies, the
+// owner frees its slots within about 5 s. If only the link fails, the stream goes on but its slot is freed, so the backend may get
+// more than max_concurrent.
 package carry
 
 import (

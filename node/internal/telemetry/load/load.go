@@ -1,5 +1,10 @@
 // Package load measures how full a node is and how many users it can carry, for a gateway such as Canalis that assigns users to
 // nodes. See docs/operate/control-plane.md.
+//
+// Fullness is the highest of memory, store size and the fullest target's backlog, as a percentage of its admission limit. A
+// capacity extrapolates the current count to 80% CPU use, so a node with 30 users at 40% reports 60. It is at most 10,000 users, or
+// the WebSocket clients that the connection limit and the free memory allow. The headers describe the node that the client has
+// called, and a route's own port sends none.
 package load
 
 import (

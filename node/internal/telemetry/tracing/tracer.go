@@ -6,6 +6,14 @@
 //
 // Spans contain no URL path, query, header, body, user ID or error text, because each of those may hold a secret.
 // The package uses none of OpenTelemetry's global providers.
+//
+// The job span has the attributes aquifer.route, aquifer.pool.id, and aquifer.job.id, .status, .attempts, .handoffs and
+// .redrive_of. An attempt span has aquifer.pool.member, and aquifer.attempt.number, .direct and .retry_wait_ms. Spans also have the
+// standard http.*, server.* and error.type, and gen_ai.* for a model call. Reads, event streams and WebSocket sessions have no
+// spans.
+//
+// A target gets a traceparent that names the attempt span, unless the job's headers or a route's client supply one. Neither baggage
+// nor a tracestate over 512 bytes is propagated.
 package tracing
 
 import (

@@ -1,4 +1,12 @@
 // Package bodymem charges the memory that a request takes to the node's budget for request bodies.
+//
+// That budget is an eighth of the memory limit, and WebSocket messages over 32 KiB may use half of it. When it is used up, a
+// request gets 429 and a message waits. The node has three more budgets for bodies:
+//
+//   - An eighth for the responses of targets until they are stored. Beyond it, a response waits on disk, as any over 64 KiB does
+//     while it is transferred.
+//   - A sixteenth for the responses that POST /proxy relays. Beyond it, the client gets the job's event stream instead.
+//   - A sixteenth for webhooks while they are encoded and signed. Beyond it, a delivery waits.
 package bodymem
 
 import (

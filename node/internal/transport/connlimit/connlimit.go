@@ -10,6 +10,9 @@
 //
 // The last sixteenth therefore serves only short requests, such as health checks, submissions and the messages of peers. Requests are
 // counted apart from connections, because one HTTP/2 connection carries many.
+//
+// At routes' own ports, WebSockets and standing event streams may take most of the connections. Memory limits them too: each counts
+// as 100 KB, and together they may take half of the memory limit.
 package connlimit
 
 import (

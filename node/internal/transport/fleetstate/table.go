@@ -17,6 +17,42 @@
 // absent node may still have, or that one returns with the node.
 //
 // catch_up.go has the wait of a node that starts, and clocks.go the differences between the nodes' clocks.
+//
+// Nodes exchange records within a second of a change, and every 10 s otherwise. A starting node looks for a peer for a second, and
+// gets its records before it starts jobs or calls. If it finds none, it starts anyway, and aquifer fleet says what it may lack. A
+// command gets the time of the fleet's fastest clock, so a later resume wins even at a node that has not seen the pause. A clock
+// that is over an hour ahead is left out.
+//
+// # Kinds
+//
+//	Kind                     Key                          Scope      Expires                      Package
+//	backend pause            pool and backend, or host    region     beyond 1,000 former ones     limits/pauses
+//	host pause               host, and a region or all    fleet      never                        limits/pauses
+//	server pause             region and backend           fleet      with its backend pause       limits/pauses
+//	limit                    host and scope               fleet      never                        limits/pauses
+//	known host               hash of a target             fleet      after 8 days                 limits/knownhosts
+//	revocation               hash of a user               region     after 31 days                routes/revocation
+//	deleted job              job ID                       fleet      with the job                 peers/rebalance
+//	operation                random ID                    fleet      after a job's longest life   jobs/operations
+//	operation receipt        that ID and a node           fleet      the same                     jobs/operations
+//	redelivery               job ID                       fleet      the same                     jobs/operations
+//	cancelled group          hash of user and group       fleet      after an hour, or the same   jobs/groups
+//	totals                   digest of written limits     fleet      after a day                  queue/targets
+//	region move              region                       fleet      never                        peers/failover
+//	region takeover          region                       fleet      never                        peers/failover
+//
+// A limit that covers a single node stays on that node. So do the kinds followed override,
+// token users, dropped takeover and clocks.
+//
+// # Stored format
+//
+// Each record is one pair of store.KeyValues. Its key is "state/", the kind, a NUL and the record's key, and its value is the whole
+// record in CBOR. A node keeps all records in memory. On a full disk, a change takes effect and is written later. A store without
+// KeyValues keeps only the records of pauses and limits, each in the name of an override.
+//
+// At startup, a node converts the formats of earlier releases: the pairs "known hosts", "revocations", "region-moves" and
+// "deleted/", and the overrides whose names start with "backend@". It deletes them after it has written their records, so a crash
+// only repeats the step.
 package fleetstate
 
 import (

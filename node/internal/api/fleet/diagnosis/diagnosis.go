@@ -1,6 +1,14 @@
 // Package diagnosis turns the reports of a fleet's nodes into sentences that say what is wrong and what to do. It does no I/O.
 //
 // One cause gives one sentence, so each rule skips the symptoms that another explains.
+//
+// A route is down if all its backends in a region fail, apart from paused ones. A route with one URL is down for a minute after
+// three calls in a row could not connect, and also while work waits for that host and the route's own calls wait or fail.
+//
+// A route is failing if most of its latest requests get a 5xx or no response, or over 90 % get any error, and it fails more users
+// than it serves. That is a fault once five requests have failed, and ends when requests succeed again, or after a minute without
+// any. A 4xx is no error if a site sends it to a visitor without a credential, or if it is an API's ordinary response, such as 404
+// to a GET.
 package diagnosis
 
 import (
