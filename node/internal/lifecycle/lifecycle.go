@@ -1,4 +1,13 @@
 // Package lifecycle starts the goroutines of an assembled node, and stops them in an order that loses no work.
+//
+// With the default timeout of 30 s, work ends after 25 s, and the rest is for the cleanup. A node that hands off its work cuts the
+// attempts of jobs after half of that time, so that it can hand those jobs off too. If a peer serves the routes and no timeout is
+// set, calls get five minutes, which makes 315 s with the last handoff and the cleanup. With a timeout, they get nine tenths of the
+// time for work.
+//
+// A node without a peer begins no job or webhook that would probably be cut, judging by the target's latest attempts. It does not
+// wait for retries, delayed jobs, batches or paused targets. A stopping member cannot forward an upload above 32 MB, which gets 503
+// unless the member had already begun to send it to the backend.
 package lifecycle
 
 import (

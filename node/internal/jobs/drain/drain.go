@@ -5,6 +5,10 @@
 // The reports are batches of entries from the store's ledger. A batch is resent with the same ID and entries until the sink accepts
 // it, even across a restart. The sink may therefore see a batch twice, but never misses one. The node deletes only jobs whose batch
 // the sink has accepted. Drain mode never rejects work: a new job makes the node active again.
+//
+// A webhook batch has the event instance_idle if an idle node sends it, and ledger_batch if it is a periodic one. Sequence numbers
+// increase across restarts and have gaps. Once the node has deleted a job, it cannot write that job's entry again if Valkey loses
+// it.
 package drain
 
 import (

@@ -12,4 +12,12 @@
 // Every script declares its keys, and in a Valkey Cluster each call has only one. All are therefore safe while slots move.
 //
 // A nil *Region stores nothing and grants every claim.
+//
+// An entry's value is JSON. Its name is the prefix and sha256(user_id ":" idempotent_key), or sha256("shared" NUL idempotent_key)
+// for the shared scope. The user acme:eu with the key 7 has the same hash as acme with eu:7, so a user ID with a colon also gets an
+// entry whose name continues with ":" and sha256(user_id). The repeats of an abandoned claim get 503 for up to 30 s.
+//
+// During an outage, a node buffers 16 MB of keys and 16 MB of results. A cluster then asks its peers for each key, and a node that
+// has seen no other use this Valkey accepts jobs at once. While the nodes rewrite their keys after a total loss, those without a
+// cluster reject new keys with 503.
 package results

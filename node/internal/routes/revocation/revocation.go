@@ -7,6 +7,9 @@
 //
 // Revocations stay in their region. Another region may have other token files, and one name may stand for another user
 // there. If that user has no token of their own, nothing would keep the record from cancelling their work.
+//
+// A node with a new ID and a new disk has never had the token, and cancels nothing. An operator who replaces nodes must therefore
+// reload the old ones first.
 package revocation
 
 import (
