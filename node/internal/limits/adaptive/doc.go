@@ -27,6 +27,9 @@
 // Throughput alone cannot show a queue that other clients of the backend share, because more concurrency then wins a larger part
 // of the backend. The time to the first byte of a stream shows it. The longer streams wait, the more a higher value must gain.
 //
+// Nodes that share a backend should form a cluster, in which one node schedules the route. Separate nodes each find a
+// limit of their own, and together can send more than the server runs.
+//
 // A Limit learns only while it is nearly used up. A quiet period therefore neither raises it nor makes it forget the capacity.
 //
 // The package has no clock, goroutine, lock or source of randomness.
