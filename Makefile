@@ -45,7 +45,10 @@ help: ## List the targets.
 build: ## Build the commands into ./bin.
 	$(LAZY_GC) go build -o bin/ ./cmd/...
 
-generate: ## Bundle websocket/js into the committed files that the node embeds.
+# Two packages write parts of the same page, so the packages run one after another.
+generate: ## Rewrite the generated parts of docs/reference, and bundle websocket/js into the committed files that the node embeds.
+	.ci/valkey
+	$(LAZY_GC) go test -vet=off -p 1 ./node ./node/internal/settings ./node/internal/api/openapi ./cmd/aquifer -run '^TestReferenceOf' -update
 	.ci/generate-js
 
 # The site's search needs this shim when it is opened from a disk. Without a copy, each page would load it from a CDN.

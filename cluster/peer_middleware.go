@@ -44,7 +44,8 @@ type peerAuth struct {
 func NewGate(next http.Handler, c GateConfig) http.Handler {
 	return &peerAuth{GateConfig: c, next: next, rejected: promauto.With(c.Registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "aquifer_peer_refused_total",
-		Help: "Peer requests rejected for an invalid signature, by reason: broken, old, not_for_us, body.",
+		Help: "Peer requests rejected with 401 for an invalid signature, by reason. broken and body: the peer secrets differ; old: the " +
+			"clocks differ by over 30 s; not_for_us: a node's address is wrong.",
 	}, []string{"reason"})}
 }
 

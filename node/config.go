@@ -18,6 +18,8 @@ import (
 //   - unit, min, max and oneof restrict the value. A field of type AutoInt also accepts "auto".
 //   - auto:"true" marks a number whose default is "auto". The field then has envDefault, which the node adapts.
 //   - section starts a new section of the reference.
+//   - hidden:"true" omits from the reference a setting that has no effect, or that no two users would set differently. The node still
+//     reads it, and docs/reference/migrate.md lists it.
 //   - provider names the membership providers that use a cluster setting, unless all do.
 //   - secret:"true" hides the value in all output. secret:"url" hides only the credentials, parameter values and fragment of a URL.
 //     FromEnv also reads either kind from the file that NAME_FILE names.
@@ -25,7 +27,7 @@ type Config struct {
 	Listen     string `section:"Node" env:"AQUIFER_LISTEN" default:":$PORT" unit:"host:port" doc:"Address on which the API listens."`
 	Port       int    `env:"PORT" envDefault:"8080" min:"1" max:"65535" doc:"Port of the API when AQUIFER_LISTEN is not set."`
 	NodeID     string `env:"AQUIFER_NODE_ID" default:"AQUIFER_CLUSTER_SELF_ID, else FLY_MACHINE_ID, else the host name" doc:"Name of this node. Targets receive it as X-Aqueduct-Node-Id, and job IDs contain a tag derived from it."`
-	ConfigPath string `env:"CONFIG_PATH" unit:"path" doc:"YAML file with the limits of each target. See docs/operate/configuration.md."`
+	ConfigPath string `env:"CONFIG_PATH" unit:"path" doc:"YAML file with the limits of each target, and the routes. See docs/operate/node.md#the-yaml-file."`
 
 	BatchScheduling bool `env:"AQUIFER_BATCH_SCHEDULING" envDefault:"true" doc:"Runs the process under Linux's SCHED_BATCH policy. Jobs use less CPU time, but responses may take a few milliseconds longer when other programs keep all CPUs busy."`
 
@@ -66,16 +68,16 @@ type Config struct {
 
 	ResultMaxBytes      int64 `section:"Results and streams" env:"AQUIFER_RESULT_MAX_BYTES" envDefault:"16777216" auto:"true" unit:"bytes" min:"0" doc:"How much of a response body a job keeps; 0 keeps none. auto follows AQUIFER_RESPONSE_MAX_BYTES, but a relayed response keeps 64 KiB unless its route's call has an Idempotency-Key or its client has left POST /proxy."`
 	QueuedTTLSeconds    int   `env:"AQUIFER_QUEUED_TTL_SECONDS" envDefault:"86400" unit:"s" min:"1" max:"31536000" doc:"How long a job may stay unfinished when it has no execute_before."`
-	CompletedTTLSeconds int   `env:"AQUIFER_COMPLETED_TTL_SECONDS" envDefault:"1800" auto:"true" unit:"s" min:"1" max:"31536000" doc:"How long a completed job and its idempotency key are kept. auto is at least 30 minutes: while there is room, the job stays for 3 days, and the key of a 2xx for 23.5 hours. A change applies to jobs that end after it. While the store is full, a number also deletes older jobs."`
-	FailedTTLSeconds    int   `env:"AQUIFER_FAILED_TTL_SECONDS" envDefault:"7200" auto:"true" unit:"s" min:"1" max:"31536000" doc:"How long a failed job and its idempotency key are kept, and any job after its webhook has failed or was rejected. auto is at least 2 hours, and 14 days while there is room. A change applies as with AQUIFER_COMPLETED_TTL_SECONDS."`
+	CompletedTTLSeconds int   `env:"AQUIFER_COMPLETED_TTL_SECONDS" envDefault:"1800" auto:"true" unit:"s" min:"1" max:"31536000" doc:"How long a completed job and its idempotency key are kept. With auto, they stay longer while there is room. A change applies to the jobs that end after it, but while the store is full, a number also deletes older jobs. See docs/guides/results.md#how-long-jobs-are-kept."`
+	FailedTTLSeconds    int   `env:"AQUIFER_FAILED_TTL_SECONDS" envDefault:"7200" auto:"true" unit:"s" min:"1" max:"31536000" doc:"How long a failed job and its idempotency key are kept, and any job after its webhook has failed or was rejected. auto and a change work as with AQUIFER_COMPLETED_TTL_SECONDS."`
 	UsageDays           int   `env:"AQUIFER_USAGE_DAYS" envDefault:"400" min:"1" max:"400" doc:"For how many days usage is kept, including today. A lower value deletes the earlier days."`
 
 	SpoolMaxBytes         int64 `env:"AQUIFER_SPOOL_MAX_BYTES" envDefault:"4294967296" unit:"bytes" min:"0" doc:"Disk space for responses that can be resumed; 0 keeps none. They also take at most a quarter of the free space. The oldest go first."`
 	SpoolResponseMaxBytes int64 `env:"AQUIFER_SPOOL_RESPONSE_MAX_BYTES" envDefault:"268435456" unit:"bytes" min:"0" doc:"The largest response that can be resumed."`
 	SpoolTTLSeconds       int   `env:"AQUIFER_SPOOL_TTL_SECONDS" envDefault:"1800" unit:"s" min:"0" max:"31536000" doc:"How long a response that exceeds 64 KiB, or AQUIFER_RESULT_MAX_BYTES if set, can be resumed after its end."`
 
-	StreamDeliveryWaitMS int `env:"AQUIFER_STREAM_DELIVERY_WAIT_MS" envDefault:"2000" unit:"ms" min:"0" max:"60000" doc:"How long a finished job waits for an open event stream to receive its result before the webhook is queued."`
-	StreamMaxSeconds     int `env:"AQUIFER_STREAM_MAX_SECONDS" envDefault:"3600" unit:"s" min:"1" max:"86400" doc:"How long an event stream stays open at most. The client then resumes with Last-Event-ID."`
+	StreamDeliveryWaitMS int `env:"AQUIFER_STREAM_DELIVERY_WAIT_MS" hidden:"true" envDefault:"2000" unit:"ms" min:"0" max:"60000" doc:"How long a finished job waits for an open event stream to receive its result before the webhook is queued."`
+	StreamMaxSeconds     int `env:"AQUIFER_STREAM_MAX_SECONDS" hidden:"true" envDefault:"3600" unit:"s" min:"1" max:"86400" doc:"How long an event stream stays open at most. The client then resumes with Last-Event-ID."`
 
 	OutboundProxy OutboundProxyConfig
 
@@ -95,14 +97,14 @@ type Config struct {
 
 	Tracing TracingConfig
 
-	ShutdownTimeoutSeconds int  `section:"Shutdown" env:"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS" envDefault:"30" auto:"true" unit:"s" min:"1" max:"3600" doc:"Time limit for the whole shutdown. Unfinished work stays on disk for the next start. auto is 30 s, but a cluster node with a running peer lets the calls of routes finish for up to 5 minutes."`
+	ShutdownTimeoutSeconds int  `section:"Shutdown" env:"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS" envDefault:"30" auto:"true" unit:"s" min:"1" max:"3600" doc:"Time limit for the whole shutdown. Unfinished work stays on disk for the next start. With auto, a cluster node with a running peer gives the calls of routes longer to finish. See docs/operate/upgrade.md#shutdown."`
 	ShutdownQuiesceMS      int  `env:"AQUIFER_SHUTDOWN_QUIESCE_MS" envDefault:"500" unit:"ms" min:"0" max:"60000" doc:"How long the API stays open at shutdown while rejecting new jobs, so that load balancers notice that the node is draining."`
 	ShutdownKeepBacklog    bool `env:"AQUIFER_SHUTDOWN_KEEP_BACKLOG" envDefault:"false" doc:"Makes a node without a peer stop once its attempts in flight have ended, and leave its backlog to the next start. Set it if the disk outlives the process."`
 
 	DebugAddr string `section:"Logging and profiling" env:"AQUIFER_DEBUG_ADDR" unit:"host:port" doc:"Address of the pprof server, which has no TLS; off when empty. Other machines need an admin token, or a trusted network if the node has no tokens."`
 	Log       string `env:"AQUIFER_LOG" envDefault:"auto" oneof:"auto,json,text" doc:"Log format. auto is text on a terminal and json otherwise."`
 	LogLevel  string `env:"AQUIFER_LOG_LEVEL" envDefault:"info" oneof:"debug,info,warn,error" doc:"Lowest level that is logged."`
-	AccessLog bool   `env:"AQUIFER_ACCESS_LOG" envDefault:"false" doc:"Log a line for each request to a route, with its path, client, status and times. See docs/operate/access-log.md."`
+	AccessLog bool   `env:"AQUIFER_ACCESS_LOG" envDefault:"false" doc:"Log a line for each request to a route, with its path, client, status and times. See docs/operate/monitoring.md."`
 	LogCalls  bool   `env:"AQUIFER_LOG_CALLS" envDefault:"false" doc:"Log a line for each call of a route, with its user, model, backend, wait and tokens."`
 
 	// Targets holds the limits of each target, and Webhooks those of each webhook receiver. FromEnv reads both from the YAML file.
@@ -250,7 +252,7 @@ func (c *Config) jobRules() job.Rules {
 
 // PebbleConfig configures the built-in Pebble store.
 type PebbleConfig struct {
-	WALSyncIntervalMS int `env:"AQUIFER_PEBBLE_WAL_SYNC_INTERVAL_MS" envDefault:"5" unit:"ms" min:"0" max:"1000" doc:"How long group commit may delay an fsync under load, so that writes can share it. Values above 2 act as 2. A higher value means fewer syncs and slower responses."`
+	WALSyncIntervalMS int `env:"AQUIFER_PEBBLE_WAL_SYNC_INTERVAL_MS" hidden:"true" envDefault:"5" unit:"ms" min:"0" max:"1000" doc:"How long group commit may delay an fsync under load, so that writes can share it. Values above 2 act as 2. A higher value means fewer syncs and slower responses."`
 	FlushIntervalMS   int `env:"AQUIFER_PEBBLE_FLUSH_INTERVAL_MS" envDefault:"0" unit:"ms" min:"0" max:"60000" doc:"With 0, each new job is synced to disk before it is acknowledged, with either backend. Another value is the time between background syncs, and a power cut can lose the jobs of that interval."`
 	CacheMB           int `env:"AQUIFER_PEBBLE_CACHE_MB" envDefault:"24" unit:"MB" min:"1" max:"65536" doc:"Size of the store's cache, with either backend. It is capped at a quarter of AQUIFER_MEMORY_LIMIT_MB."`
 }
@@ -287,15 +289,15 @@ func (p ProxyConfig) DirectTimeout() time.Duration { return seconds(p.DirectSeco
 
 // BreakerConfig sets how long a target's circuit breaker stays open.
 type BreakerConfig struct {
-	RetryMultiplier int `section:"Breaker" env:"AQUIFER_PROXY_BREAKER_RETRY_MULTIPLIER" envDefault:"3" min:"1" max:"100" doc:"When the response to a direct attempt opens the circuit breaker, the breaker stays open for the response's Retry-After multiplied by this number."`
-	CooldownSeconds int `env:"AQUIFER_PROXY_BREAKER_DEFAULT_COOLDOWN_SECONDS" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"How long the circuit breaker stays open when the target has sent no Retry-After, for example because it is unreachable."`
+	RetryMultiplier int `section:"Breaker" env:"AQUIFER_PROXY_BREAKER_RETRY_MULTIPLIER" hidden:"true" envDefault:"3" min:"1" max:"100" doc:"When the response to a direct attempt opens the circuit breaker, the breaker stays open for the response's Retry-After multiplied by this number."`
+	CooldownSeconds int `env:"AQUIFER_PROXY_BREAKER_DEFAULT_COOLDOWN_SECONDS" hidden:"true" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"How long the circuit breaker stays open when the target has sent no Retry-After, for example because it is unreachable."`
 }
 
 // InboundConfig configures the submission rate that the node advertises to clients.
 type InboundConfig struct {
 	Enabled      bool `section:"Inbound pacing" env:"AQUIFER_INBOUND_RPS_ENABLED" envDefault:"false" doc:"Advertises in X-Aqueduct-Rps how many jobs per second each client may submit. The rate is not enforced."`
 	BenchmarkRPS int  `env:"AQUIFER_INBOUND_BENCHMARK_RPS" envDefault:"400" unit:"jobs/s" min:"1" max:"1000000000" doc:"Submission rate that this machine is known to sustain. The advertised rate never exceeds ten times this value."`
-	StartPercent int  `env:"AQUIFER_INBOUND_START_PERCENT" envDefault:"40" unit:"%" min:"1" max:"1000" doc:"Percentage of AQUIFER_INBOUND_BENCHMARK_RPS that is advertised at the start."`
+	StartPercent int  `env:"AQUIFER_INBOUND_START_PERCENT" hidden:"true" envDefault:"40" unit:"%" min:"1" max:"1000" doc:"Percentage of AQUIFER_INBOUND_BENCHMARK_RPS that is advertised at the start."`
 }
 
 func milliseconds(n int) time.Duration { return time.Duration(n) * time.Millisecond }

@@ -52,7 +52,7 @@ type SigningConfig struct {
 	WebhookSecrets   []string `section:"Webhook signatures and L8" env:"AQUIFER_WEBHOOK_SECRET" unit:"secrets" secret:"true" doc:"Standard Webhooks secret: whsec_ followed by 24 to 64 bytes in base64. During a rotation, a comma-separated list of secrets that all sign. See docs/guides/webhooks.md."`
 	L8PrivateKey     string   `env:"L8_PRIVATE_KEY" secret:"true" doc:"The node's Ed25519 private key of 64 bytes, in base64. It replaces the key file. See docs/guides/webhooks.md."`
 	L8KeyPath        string   `env:"L8_KEY_PATH" unit:"path" default:".l8-key in the working directory if it exists, else beside DB_PATH" doc:"File of the node's L8 key, which is created if it is missing. The trust files are in the directory l8-trust beside it."`
-	SchemaValidation bool     `env:"AQUIFER_L8_SCHEMA_VALIDATION" envDefault:"false" doc:"Responds with 422 to a job whose body does not match the JSON Schema that its target publishes. See docs/reference/target-headers.md."`
+	SchemaValidation bool     `env:"AQUIFER_L8_SCHEMA_VALIDATION" envDefault:"false" doc:"Responds with 422 to a job whose body does not match the JSON Schema that its target publishes. See docs/reference/pacing.md."`
 }
 
 // The values of AQUIFER_CLUSTER_PROVIDER.
@@ -69,19 +69,19 @@ type ClusterConfig struct {
 	SelfID          string   `env:"AQUIFER_CLUSTER_SELF_ID" default:"AQUIFER_NODE_ID" doc:"This node's ID in the cluster: visible ASCII without commas or equals signs. The ID must stay with the node's disk, and two running nodes must never share one."`
 	SelfAddr        string   `env:"AQUIFER_CLUSTER_SELF_ADDR" unit:"URL" doc:"Base URL at which the other nodes reach this one, such as http://10.0.0.1:8080 but never http://0.0.0.0:8080. Required in a cluster."`
 	Members         []string `env:"AQUIFER_CLUSTER_MEMBERS" provider:"static" unit:"id=URL" doc:"static: comma-separated list of all nodes. It may include this node."`
-	MaxActiveUsers  int      `env:"AQUIFER_CLUSTER_MAX_ACTIVE_USERS" provider:"gossip or valkey" envDefault:"100" unit:"tenants" min:"1" max:"1000000000" doc:"This node's weight when tenants are distributed among the members. It is not a limit."`
-	PruneTTLSeconds int      `env:"AQUIFER_CLUSTER_PRUNE_TTL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"How long an unreachable node is skipped, unless it responds again earlier. A lower value finds a recovered node sooner; with a higher value, fewer requests wait for a node that is still down."`
+	MaxActiveUsers  int      `env:"AQUIFER_CLUSTER_MAX_ACTIVE_USERS" provider:"gossip or valkey" envDefault:"100" unit:"tenants" min:"1" max:"1000000000" doc:"This node's weight when tenants are distributed among the members. It is not a limit. With valkey, a node that owns this many users gets no new ones while other nodes have room, and a user keeps its owner until it has been idle for 5 minutes."`
+	PruneTTLSeconds int      `env:"AQUIFER_CLUSTER_PRUNE_TTL_SECONDS" hidden:"true" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"How long an unreachable node is skipped, unless it responds again earlier. A lower value finds a recovered node sooner; with a higher value, fewer requests wait for a node that is still down."`
 	GossipBind      string   `env:"AQUIFER_CLUSTER_GOSSIP_BIND" provider:"gossip" envDefault:":7946" unit:"ip:port or :port" doc:"gossip: address on which this node listens for gossip, over UDP and TCP."`
 	GossipAdvertise string   `env:"AQUIFER_CLUSTER_GOSSIP_ADVERTISE" provider:"gossip" default:"host of AQUIFER_CLUSTER_SELF_ADDR" unit:"host:port" doc:"gossip: address at which the other nodes reach this node's gossip port."`
-	Join            []string `env:"AQUIFER_CLUSTER_JOIN" provider:"gossip" unit:"host:port" doc:"gossip: comma-separated seed nodes. A DNS name stands for all its addresses and is resolved again periodically."`
-	GossipKey       []string `env:"AQUIFER_CLUSTER_GOSSIP_KEY" provider:"gossip" unit:"base64" secret:"true" doc:"gossip: comma-separated keys of 16, 24 or 32 bytes. The first key encrypts, and any key decrypts. Without a key, gossip is not encrypted, and admits only loopback and AQUIFER_TRUSTED_NETWORKS."`
+	Join            []string `env:"AQUIFER_CLUSTER_JOIN" provider:"gossip" unit:"host:port" doc:"gossip: comma-separated seed nodes. A DNS name stands for all its addresses and is resolved again periodically. It must also resolve to the nodes that are not ready yet. One list can serve all regions. A node that reaches no seed for 10 s serves alone, and keeps trying."`
+	GossipKey       []string `env:"AQUIFER_CLUSTER_GOSSIP_KEY" provider:"gossip" unit:"base64" secret:"true" doc:"gossip: comma-separated keys of 16, 24 or 32 bytes. The first key encrypts, and any key decrypts. Without a key, gossip is not encrypted, and admits only loopback and AQUIFER_TRUSTED_NETWORKS. Nodes with and without a key do not see each other."`
 	ValkeyURL       string   `env:"AQUIFER_CLUSTER_VALKEY_URL" provider:"valkey" default:"AQUIFER_VALKEY_URL" unit:"URL" secret:"url" doc:"valkey: URL of the Valkey that all members share."`
-	ValkeyPrefix    string   `env:"AQUIFER_CLUSTER_VALKEY_PREFIX" provider:"valkey" envDefault:"aqueduct:" doc:"valkey: prefix of the cluster's keys."`
-	ValkeyTimeoutMS int      `env:"AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS" provider:"valkey" envDefault:"50" auto:"true" unit:"ms" min:"1" max:"10000" doc:"valkey: timeout of each command. auto is 50 ms plus three measured round trips. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
-	HeartbeatSecs   int      `env:"AQUIFER_CLUSTER_HEARTBEAT_SECONDS" provider:"valkey" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"valkey: time between two heartbeats."`
-	InstanceTTLSecs int      `env:"AQUIFER_CLUSTER_INSTANCE_TTL_SECONDS" provider:"valkey" envDefault:"15" unit:"s" min:"1" max:"86400" doc:"valkey: how long a node counts as alive after its last heartbeat. It is raised to three heartbeat intervals if it is lower."`
-	IdleSecs        int      `env:"AQUIFER_CLUSTER_ASSIGNMENT_IDLE_SECONDS" provider:"valkey" envDefault:"300" unit:"s" min:"1" max:"86400" doc:"valkey: how long a tenant stays assigned to its owner after its last request."`
-	PeerSecret      []string `env:"AQUIFER_PEER_SECRET" unit:"secrets" secret:"true" doc:"Comma-separated secrets of at least 16 bytes that authenticate nodes to each other. The first secret signs, and a signature from any of them is accepted. Without a secret, any client in AQUIFER_TRUSTED_NETWORKS can pose as another node."`
+	ValkeyPrefix    string   `env:"AQUIFER_CLUSTER_VALKEY_PREFIX" provider:"valkey" envDefault:"aqueduct:" doc:"valkey: prefix of the cluster's keys. Nodes with the same prefix form one cluster, so give each region its own."`
+	ValkeyTimeoutMS int      `env:"AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS" hidden:"true" provider:"valkey" envDefault:"50" auto:"true" unit:"ms" min:"1" max:"10000" doc:"valkey: timeout of each command. auto is 50 ms plus three measured round trips. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
+	HeartbeatSecs   int      `env:"AQUIFER_CLUSTER_HEARTBEAT_SECONDS" hidden:"true" provider:"valkey" envDefault:"5" unit:"s" min:"1" max:"3600" doc:"valkey: time between two heartbeats."`
+	InstanceTTLSecs int      `env:"AQUIFER_CLUSTER_INSTANCE_TTL_SECONDS" hidden:"true" provider:"valkey" envDefault:"15" unit:"s" min:"1" max:"86400" doc:"valkey: how long a node counts as alive after its last heartbeat. It is raised to three heartbeat intervals if it is lower."`
+	IdleSecs        int      `env:"AQUIFER_CLUSTER_ASSIGNMENT_IDLE_SECONDS" hidden:"true" provider:"valkey" envDefault:"300" unit:"s" min:"1" max:"86400" doc:"valkey: how long a tenant stays assigned to its owner after its last request."`
+	PeerSecret      []string `env:"AQUIFER_PEER_SECRET" unit:"secrets" secret:"true" doc:"Comma-separated secrets of at least 16 bytes that authenticate nodes to each other. The first secret signs, and a signature from any of them is accepted. Without a secret, any client in AQUIFER_TRUSTED_NETWORKS can pose as another node, and no jobs are handed off or copied. You can add the secret to a running cluster one node at a time. To change this variable, use three rolling restarts, with the values old,new and then new,old and then new."`
 
 	// FromEnv applies these three to PeerSecret. A program sets PeerSecret itself.
 	PeerSecretFile   string `env:"AQUIFER_PEER_SECRET_FILE" unit:"path" doc:"File with the peer secrets, one on each line, in place of AQUIFER_PEER_SECRET. The first signs. SIGHUP reloads it."`
@@ -112,12 +112,12 @@ type RegionsConfig struct {
 	MaxHops             int      `env:"AQUIFER_REDIRECT_MAX_HOPS" envDefault:"3" unit:"regions" min:"1" max:"16" doc:"How many other regions one request may try."`
 	GateCooldownSeconds int      `env:"AQUIFER_REDIRECT_GATE_COOLDOWN_SECONDS" envDefault:"500" unit:"s" min:"0" max:"86400" doc:"How long a target's requests are not redirected after no region could serve one; 0 turns this cooldown off."`
 	RetryAfterSeconds   int      `env:"AQUIFER_REDIRECT_EXHAUSTED_RETRY_AFTER_SECONDS" envDefault:"900" unit:"s" min:"1" max:"86400" doc:"Retry-After of the 429 response that is sent when no region can serve a request."`
-	DNSServer           string   `env:"AQUIFER_DNS_SERVER" default:"[fdaa::3]:53" unit:"host:port" doc:"fly-dns: the DNS server for the names of the regions. The port may be left out."`
-	FlyAPIURL           string   `env:"AQUIFER_FLY_API_URL" default:"http://_api.internal:4280" unit:"URL" doc:"fly-machines: base URL of the Machines API."`
+	DNSServer           string   `env:"AQUIFER_DNS_SERVER" hidden:"true" default:"[fdaa::3]:53" unit:"host:port" doc:"fly-dns: the DNS server for the names of the regions. The port may be left out."`
+	FlyAPIURL           string   `env:"AQUIFER_FLY_API_URL" hidden:"true" default:"http://_api.internal:4280" unit:"URL" doc:"fly-machines: base URL of the Machines API."`
 	FlyAPIToken         string   `env:"FLY_API_TOKEN" secret:"true" doc:"fly-machines: a Fly.io token that may list the app's Machines."`
-	FlyApp              string   `env:"FLY_APP_NAME" doc:"Name of the Fly.io app. Fly.io sets it."`
-	FlyProcessGroup     string   `env:"FLY_PROCESS_GROUP" doc:"fly-machines: only Machines of this process group are nodes. Fly.io sets it."`
-	Failover            string   `env:"AQUIFER_REGION_FAILOVER" default:"off" unit:"off, jobs or all" doc:"With jobs, this region's jobs move to another region if this one is lost or cannot connect to their target. With all, jobs for private addresses move too. With either, the region shares its idempotency keys with the others. See docs/operate/region-failover.md."`
+	FlyApp              string   `env:"FLY_APP_NAME" hidden:"true" doc:"Name of the Fly.io app. Fly.io sets it."`
+	FlyProcessGroup     string   `env:"FLY_PROCESS_GROUP" hidden:"true" doc:"fly-machines: only Machines of this process group are nodes. Fly.io sets it."`
+	Failover            string   `env:"AQUIFER_REGION_FAILOVER" default:"off" unit:"off, jobs or all" doc:"With jobs, this region's jobs move to another region if this one is lost or cannot connect to their target. With all, jobs for private addresses move too. With either, the region shares its idempotency keys with the others. See docs/operate/regions.md."`
 }
 
 // provider returns the provider in effect, or "" if redirects are off.
@@ -150,7 +150,7 @@ type ValkeyConfig struct {
 	CAFile  string `env:"AQUIFER_VALKEY_CA_FILE" unit:"path" doc:"PEM file with the CA certificates to trust instead of the system's. The node notices a change within 10 s."`
 	HashTag string `env:"AQUIFER_VALKEY_HASHTAG" doc:"Hash tag that keeps the cluster's keys in one slot of a Valkey Cluster. Leave it empty for any other Valkey."`
 
-	FleetName string `env:"AQUIFER_FLEET_NAME" unit:"name" doc:"Name under which all of the fleet's keys in Valkey stand, so that several fleets can use one Valkey. All nodes of all regions need the same name. Data under another name is not read. See docs/operate/valkey.md."`
+	FleetName string `env:"AQUIFER_FLEET_NAME" unit:"name" doc:"Name under which all of the fleet's keys in Valkey stand, so that several fleets can use one Valkey. All nodes of all regions need the same name. Data under another name is not read. See docs/operate/replication.md."`
 }
 
 // target returns the Valkey at url, which need not be c.URL.
@@ -209,34 +209,34 @@ func (r RegistryConfig) Interval() time.Duration { return seconds(r.IntervalSeco
 
 // WebSocketConfig configures GET /websocket.
 type WebSocketConfig struct {
-	Enabled                 bool     `section:"WebSocket" env:"AQUIFER_WS_ENABLED" envDefault:"true" doc:"Serves GET /websocket, see docs/guides/websocket-gateway.md; false makes it respond with 404."`
-	DefaultUpstream         string   `env:"AQUIFER_WS_DEFAULT_UPSTREAM" unit:"URL" secret:"url" doc:"ws:// or wss:// backend for handshakes without X-Aqueduct-Upstream-URL, which browsers cannot set."`
+	Enabled                 bool     `section:"WebSocket" env:"AQUIFER_WS_ENABLED" envDefault:"true" doc:"Serves GET /websocket; with false, it responds with 404. See docs/guides/websocket-gateway.md."`
+	DefaultUpstream         string   `env:"AQUIFER_WS_DEFAULT_UPSTREAM" unit:"URL" secret:"url" doc:"ws:// or wss:// backend for handshakes without X-Aqueduct-Upstream-URL, which browsers cannot set. Because the node forwards cookies, only pages of its own origin and of AQUIFER_WS_ALLOWED_ORIGINS may use it."`
 	DefaultUpstreamProtocol string   `env:"AQUIFER_WS_DEFAULT_UPSTREAM_PROTOCOL" envDefault:"aqueduct.v1" oneof:"aqueduct.v1,raw" doc:"What the default backend speaks; raw is any WebSocket server."`
-	AllowedOrigins          []string `env:"AQUIFER_WS_ALLOWED_ORIGINS" unit:"origins" doc:"Comma list of origins, such as https://app.example.com, that may use the default backend besides the node's own; * allows all."`
+	AllowedOrigins          []string `env:"AQUIFER_WS_ALLOWED_ORIGINS" unit:"origins" doc:"Comma-separated origins, such as https://app.example.com, that may use the default backend besides the node's own; * allows all."`
 
 	Store             string `env:"AQUIFER_WS_STORE" envDefault:"auto" oneof:"auto,valkey,pebble" doc:"Where transcripts are kept; auto is valkey if AQUIFER_VALKEY_URL is set, else pebble, in DB_PATH/websocket."`
-	StoreRetrySeconds int    `env:"AQUIFER_WS_STORE_RETRY_SECONDS" envDefault:"5" auto:"true" unit:"s" min:"1" max:"3600" doc:"How long a session waits for a failing store before it is closed with 1013. auto is 5 s, or 45 s for a session that needs Valkey."`
+	StoreRetrySeconds int    `env:"AQUIFER_WS_STORE_RETRY_SECONDS" hidden:"true" envDefault:"5" auto:"true" unit:"s" min:"1" max:"3600" doc:"How long a session waits for a failing store before it is closed with 1013. auto is 5 s, or 45 s for a session that needs Valkey."`
 	AllowUnrecorded   bool   `env:"AQUIFER_WS_ALLOW_UNRECORDED" envDefault:"false" doc:"Serves clients that send on_store_failure=relay without recording while the store is unavailable."`
 	StreamPrefix      string `env:"AQUIFER_WS_STREAM_PREFIX" envDefault:"aqueduct:ws:" doc:"valkey: prefix of the transcripts' keys."`
 	StreamMaxEvents   int    `env:"AQUIFER_WS_STREAM_MAX_EVENTS" envDefault:"10000" auto:"true" unit:"entries" min:"1" max:"10000000" doc:"How many of its latest entries a transcript keeps. auto is 10,000, and any number for a chat. See docs/guides/websocket-gateway.md."`
 	StreamMaxBytes    int64  `env:"AQUIFER_WS_STREAM_MAX_BYTES" envDefault:"67108864" auto:"true" unit:"bytes" min:"0" max:"1099511627776" doc:"Size above which a transcript's oldest entries are trimmed; 0 for no limit. auto is 64 MiB, and any size for a chat. A small store lowers a limit."`
-	StreamTTLSeconds  int    `env:"AQUIFER_WS_STREAM_TTL_SECONDS" envDefault:"86400" auto:"true" unit:"s" min:"1" max:"31536000" doc:"How long a transcript is kept after its last entry. auto is a day, and 30 days for a chat while there is room. The transcript of a connected session does not expire."`
-	ReadBatch         int    `env:"AQUIFER_WS_READ_BATCH" envDefault:"100" unit:"entries" min:"1" max:"10000" doc:"Entries in one read of a replay."`
-	ReadBlockMS       int    `env:"AQUIFER_WS_READ_BLOCK_MS" envDefault:"1000" unit:"ms" min:"0" max:"3600000" doc:"Accepted for compatibility and without effect: no read blocks or polls."`
-	ReaderShards      int    `env:"AQUIFER_WS_READER_SHARDS" envDefault:"8" min:"1" max:"256" doc:"valkey: pub/sub connections that all sessions share."`
+	StreamTTLSeconds  int    `env:"AQUIFER_WS_STREAM_TTL_SECONDS" envDefault:"86400" auto:"true" unit:"s" min:"1" max:"31536000" doc:"How long a transcript is kept after its last entry. auto is a day, and 30 days for a chat while there is room. The transcript of a connected session does not expire. Like the two limits above, a value that you set applies to chats too, from their next entry on."`
+	ReadBatch         int    `env:"AQUIFER_WS_READ_BATCH" hidden:"true" envDefault:"100" unit:"entries" min:"1" max:"10000" doc:"Entries in one read of a replay."`
+	ReadBlockMS       int    `env:"AQUIFER_WS_READ_BLOCK_MS" hidden:"true" envDefault:"1000" unit:"ms" min:"0" max:"3600000" doc:"Has no effect, because no read blocks or polls."`
+	ReaderShards      int    `env:"AQUIFER_WS_READER_SHARDS" hidden:"true" envDefault:"8" min:"1" max:"256" doc:"valkey: pub/sub connections that all sessions share."`
 
-	MaxMessageBytes         int64 `env:"AQUIFER_WS_MAX_MESSAGE_BYTES" envDefault:"1048576" unit:"bytes" min:"1" max:"268435456" doc:"Largest message from a client or a backend, after decompression."`
+	MaxMessageBytes         int64 `env:"AQUIFER_WS_MAX_MESSAGE_BYTES" envDefault:"1048576" unit:"bytes" min:"1" max:"268435456" doc:"Largest message from a client or a backend, after decompression. At a site's port, the limit is 32 MiB, or a sixteenth of the memory limit if that is less, and this setting can only raise it. Clients must allow for larger messages, because encoding lengthens those of a raw backend."`
 	HandshakeTimeoutSeconds int   `env:"AQUIFER_WS_HANDSHAKE_TIMEOUT_SECONDS" envDefault:"10" unit:"s" min:"1" max:"3600" doc:"Timeout of a handshake with a backend, and of the store's part in a client's handshake."`
 	PingIntervalSeconds     int   `env:"AQUIFER_WS_PING_INTERVAL_SECONDS" envDefault:"20" unit:"s" min:"1" max:"3600" doc:"Time between pings to clients and backends; two missed pongs end a connection."`
-	ReconnectMaxSeconds     int   `env:"AQUIFER_WS_RECONNECT_MAX_SECONDS" envDefault:"30" unit:"s" min:"1" max:"86400" doc:"Longest backoff between attempts to reach a backend, unless its Retry-After is longer."`
+	ReconnectMaxSeconds     int   `env:"AQUIFER_WS_RECONNECT_MAX_SECONDS" hidden:"true" envDefault:"30" unit:"s" min:"1" max:"86400" doc:"Longest backoff between attempts to reach a backend, unless its Retry-After is longer."`
 	DrainGraceSeconds       int   `env:"AQUIFER_WS_DRAIN_GRACE_SECONDS" envDefault:"5" unit:"s" min:"0" max:"3600" doc:"At shutdown, the time between the message server_draining and the close with code 1012. WebSockets through routes stay open as long. It is shortened to fit into AQUIFER_SHUTDOWN_TIMEOUT_SECONDS."`
-	DrainAnswerSeconds      int   `env:"AQUIFER_WS_DRAIN_ANSWER_SECONDS" envDefault:"0" unit:"s" min:"0" max:"3600" doc:"How long a stopping cluster node keeps recording a raw backend that is still sending, and a pause waits for it; 0 waits as long as for HTTP calls. Set it if your backends send endless feeds, which would delay each stop."`
+	DrainAnswerSeconds      int   `env:"AQUIFER_WS_DRAIN_ANSWER_SECONDS" envDefault:"0" unit:"s" min:"0" max:"3600" doc:"How long a stopping cluster node keeps recording a raw backend that is still sending, and a pause waits for it; 0 waits as long as for HTTP calls. Set it to 10 if your backends send endless feeds, which would delay each stop."`
 
 	MaxClientConnections   int     `env:"AQUIFER_WS_MAX_CLIENT_CONNECTIONS" envDefault:"1000" auto:"true" min:"1" max:"10000000" doc:"Client sockets at /websocket above which handshakes get 429. auto is 1,000, and up to 10,000 as far as memory and file descriptors allow. WebSockets through routes are counted separately, against the same value. At a route's own port, only a number applies."`
 	MaxUpstreamConnections int     `env:"AQUIFER_WS_MAX_UPSTREAM_CONNECTIONS" envDefault:"10000" min:"1" max:"10000000" doc:"Backend connections above which new client sockets wait. Connections whose client is away do not count. A backend can lower the limit."`
 	MaxWaitingConnections  int     `env:"AQUIFER_WS_MAX_WAITING_CONNECTIONS" envDefault:"10000" min:"1" max:"10000000" doc:"Client sockets that may wait for a backend connection. Beyond that, a handshake gets 429, unless its backend has fewer waiting sockets than the average."`
 	ConnectRPS             float64 `env:"AQUIFER_WS_CONNECT_RPS" envDefault:"20" auto:"true" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Highest rate of handshakes with backends; a backend can lower it. auto is 20, and unless the backend sets a rate, the node goes faster while handshakes stay quick."`
-	SlowStartRPS           float64 `env:"AQUIFER_WS_SLOW_START_RPS" envDefault:"1" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Rate of handshakes with a backend at the start and after a failed handshake. Each successful handshake doubles it."`
+	SlowStartRPS           float64 `env:"AQUIFER_WS_SLOW_START_RPS" hidden:"true" envDefault:"1" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Rate of handshakes with a backend at the start and after a failed handshake. Each successful handshake doubles it."`
 
 	HoldSeconds     int `env:"AQUIFER_WS_HOLD_SECONDS" envDefault:"60" auto:"true" unit:"s" min:"0" max:"86400" doc:"How long a raw backend's connection stays open and recorded without a client. auto is 60 s, which each message restarts, for up to 10 minutes."`
 	HoldMaxSessions int `env:"AQUIFER_WS_HOLD_MAX_SESSIONS" envDefault:"1000" auto:"true" min:"1" max:"10000000" doc:"How many raw backend connections may stay open without a client. auto is 1,000, and rises with the limit on client sockets."`
@@ -257,8 +257,8 @@ type TracingConfig struct {
 	TracesEndpoint     string `env:"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT" unit:"URL" secret:"url" doc:"Complete URL for traces. It replaces OTEL_EXPORTER_OTLP_ENDPOINT."`
 	Headers            string `env:"OTEL_EXPORTER_OTLP_HEADERS" unit:"key=value pairs" secret:"true" doc:"Comma-separated headers for the collector, with percent-encoded values."`
 	TracesHeaders      string `env:"OTEL_EXPORTER_OTLP_TRACES_HEADERS" unit:"key=value pairs" secret:"true" doc:"Replaces OTEL_EXPORTER_OTLP_HEADERS."`
-	Protocol           string `env:"OTEL_EXPORTER_OTLP_PROTOCOL" envDefault:"http/protobuf" unit:"protocol" doc:"Only http/protobuf is supported. With another protocol, the node logs a warning and tracing is off."`
-	TracesProtocol     string `env:"OTEL_EXPORTER_OTLP_TRACES_PROTOCOL" unit:"protocol" doc:"Replaces OTEL_EXPORTER_OTLP_PROTOCOL."`
+	Protocol           string `env:"OTEL_EXPORTER_OTLP_PROTOCOL" hidden:"true" envDefault:"http/protobuf" unit:"protocol" doc:"Only http/protobuf is supported. With another protocol, the node logs a warning and tracing is off."`
+	TracesProtocol     string `env:"OTEL_EXPORTER_OTLP_TRACES_PROTOCOL" hidden:"true" unit:"protocol" doc:"Replaces OTEL_EXPORTER_OTLP_PROTOCOL."`
 	TimeoutMS          int    `env:"OTEL_EXPORTER_OTLP_TIMEOUT" envDefault:"10000" unit:"ms" min:"0" max:"3600000" doc:"Time limit for the export of one batch of spans, including retries; 0 means no limit."`
 	ServiceName        string `env:"OTEL_SERVICE_NAME" default:"aquifer" unit:"name" doc:"The service.name of the node's spans."`
 	ResourceAttributes string `env:"OTEL_RESOURCE_ATTRIBUTES" unit:"key=value pairs" doc:"Comma-separated attributes that describe the node, with percent-encoded values."`

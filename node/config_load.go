@@ -78,7 +78,7 @@ func DefaultConfig() Config {
 }
 
 // FromEnv reads the configuration from environment variables in the form NAME=value, and from the YAML file that CONFIG_PATH
-// names. An empty variable counts as unset. docs/operate/configuration.md describes the accepted formats. hostname is the node ID if no
+// names. An empty variable counts as unset. docs/reference/settings.md describes the accepted formats. hostname is the node ID if no
 // variable provides one. The error is a *ConfigError that lists every problem. Warnings are returned even with an error.
 func FromEnv(environ []string, hostname string) (Config, []Warning, error) {
 	var c Config
@@ -258,5 +258,5 @@ func (c *Config) Print(w io.Writer) error {
 	return err
 }
 
-// Reference returns every variable as Markdown tables, one for each section.
+// Reference returns the variables of docs/reference/settings.md as Markdown tables, one for each section.
 func Reference() string { return settings.Of(new(Config)).Reference() }

@@ -10,7 +10,7 @@ import (
 )
 
 // The types of Config.Targets, Config.Webhooks and Config.Routes. Their fields follow the YAML file, which
-// docs/operate/configuration.md describes.
+// docs/reference/settings.md describes.
 type (
 	// Targets holds the limits of all targets, or of all webhook receivers.
 	Targets = targets.Targets

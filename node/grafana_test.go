@@ -112,10 +112,13 @@ func TestGrafanaQueriesUseMetricsAndLabelsThatExist(t *testing.T) {
 }
 
 func TestGrafanaAlertsAreDocumented(t *testing.T) {
-	page := readPage(t, "operate/monitoring.md")
+	page, err := os.ReadFile("../docs/operate/monitoring.md")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, group := range readGrafanaFile(t, "alerts.yaml").Groups {
 		for _, rule := range group.Rules {
-			if !strings.Contains(page, "`"+rule.Alert+"`") {
+			if !strings.Contains(string(page), "`"+rule.Alert+"`") {
 				t.Errorf("docs/operate/monitoring.md does not describe %s", rule.Alert)
 			}
 		}

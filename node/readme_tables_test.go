@@ -4,12 +4,16 @@ import (
 	"context"
 	"fmt"
 	"go/ast"
+	"go/constant"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -19,15 +23,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/aquifer-fleet/aquifer/internal/testkit/manual"
 	"github.com/aquifer-fleet/aquifer/internal/valkey/valkeytest"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// constant is a string constant and its trailing comment.
-type constant struct{ value, meaning string }
+// enumValue is a string constant and its trailing comment.
+type enumValue struct{ value, meaning string }
 
 // declared returns the constants of a type in declaration order, with their trailing comments.
-func declared(t *testing.T, path, typeName string) (list []constant) {
+func declared(t *testing.T, path, typeName string) (list []enumValue) {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments)
 	if err != nil {
@@ -43,7 +48,7 @@ func declared(t *testing.T, path, typeName string) (list []constant) {
 		if err != nil || meaning == "" {
 			t.Errorf("%s: %s has no trailing comment, or no value: %v", path, spec.Names[0].Name, err)
 		}
-		list = append(list, constant{value, meaning})
+		list = append(list, enumValue{value, meaning})
 		return true
 	})
 	if len(list) == 0 {
@@ -52,66 +57,137 @@ func declared(t *testing.T, path, typeName string) (list []constant) {
 	return list
 }
 
-// constants returns a Markdown table of the string constants of a type.
-func constants(t *testing.T, path, typeName, heading string) string {
+// fileDeclaring returns the path of the file in dir that declares a string type.
+func fileDeclaring(t *testing.T, dir, typeName string) string {
 	t.Helper()
-	var b strings.Builder
-	fmt.Fprintf(&b, "| %s | Meaning |\n|---|---|\n", heading)
-	for _, c := range declared(t, path, typeName) {
-		fmt.Fprintf(&b, "| `%s` | %s |\n", c.value, c.meaning)
+	paths, _ := filepath.Glob(dir + "/*.go") // the pattern is valid
+	for _, path := range paths {
+		source, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(string(source), "\ntype "+typeName+" string") {
+			return path
+		}
 	}
-	return b.String()
+	t.Fatalf("package %s does not declare %s", dir, typeName)
+	return ""
+}
+
+// constants returns a Markdown table of the string constants of a type that the package in dir declares.
+func constants(t *testing.T, dir, typeName, heading string) string {
+	t.Helper()
+	var rows [][]string
+	for _, c := range declared(t, fileDeclaring(t, dir, typeName), typeName) {
+		rows = append(rows, []string{manual.Code(c.value), c.meaning})
+	}
+	return manual.Table(rows, heading, "Meaning")
 }
 
 func errorClasses(t *testing.T) string {
 	t.Helper()
-	meanings := map[string]string{}
+	var rows [][]string
 	for _, c := range declared(t, "job/attempt.go", "ErrorClass") {
-		meanings[c.value] = c.meaning
-	}
-	if len(meanings) != len(job.ErrorClasses()) {
-		t.Errorf("%d error classes are declared and %d listed", len(meanings), len(job.ErrorClasses()))
-	}
-	var b strings.Builder
-	b.WriteString("| Class | Meaning | Final |\n|---|---|---|\n")
-	for _, c := range job.ErrorClasses() {
 		final := ""
-		if c.Final() {
+		if job.ErrorClass(c.value).Final() {
 			final = "yes"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", c, meanings[string(c)], final)
+		rows = append(rows, []string{manual.Code(c.value), c.meaning, final})
 	}
-	return b.String()
+	if len(rows) != len(job.ErrorClasses()) {
+		t.Errorf("%d error classes are declared and %d listed", len(rows), len(job.ErrorClasses()))
+	}
+	return manual.Table(rows, "Class", "Meaning", "Final")
 }
 
-// metricsTable returns a Markdown table of the metrics of a node that has run a job.
-func metricsTable(t *testing.T) string {
+// metricsTable returns a Markdown table of metrics, sorted by name.
+func metricsTable(metrics map[string]description) string {
+	var rows [][]string
+	for _, name := range slices.Sorted(maps.Keys(metrics)) {
+		d := metrics[name]
+		rows = append(rows, []string{manual.Code(name), d.kind, d.labels, d.help})
+	}
+	return manual.Table(rows, "Metric", "Type", "Labels", "Meaning")
+}
+
+// declaredMetrics returns the metrics whose whole name stands in the source, in a call such as NewCounter(CounterOpts{…}) or
+// gauge(name, help, …). No single node registers them all, because some features exclude each other.
+func declaredMetrics(t *testing.T) map[string]description {
+	t.Helper()
+	metrics := map[string]description{}
+	for path, file := range sources(t, token.NewFileSet()) {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		for n := range ast.Preorder(file) {
+			if call, ok := n.(*ast.CallExpr); ok && len(call.Args) > 0 {
+				if d := metricOf(call); strings.HasPrefix(d.name, "aquifer_") && d.help != "" {
+					metrics[d.name] = d
+				}
+			}
+		}
+	}
+	return metrics
+}
+
+// metricOf returns the metric that a call declares, or the zero description.
+func metricOf(call *ast.CallExpr) (d description) {
+	if strings.HasSuffix(types.ExprString(call.Fun), "gauge") && len(call.Args) > 1 {
+		return description{name: stringOf(call.Args[0]), help: stringOf(call.Args[1]), kind: "gauge"}
+	}
+	options, ok := call.Args[0].(*ast.CompositeLit)
+	if !ok || !strings.HasPrefix(types.ExprString(options.Type), "prometheus.") {
+		return d
+	}
+	fields := map[string]string{}
+	for _, e := range options.Elts {
+		if field, ok := e.(*ast.KeyValueExpr); ok {
+			fields[types.ExprString(field.Key)] = stringOf(field.Value)
+		}
+	}
+	var labels []string
+	if list, ok := call.Args[len(call.Args)-1].(*ast.CompositeLit); ok && list != options {
+		for _, label := range list.Elts {
+			labels = append(labels, stringOf(label))
+		}
+	}
+	kind := strings.TrimSuffix(strings.TrimPrefix(types.ExprString(options.Type), "prometheus."), "Opts")
+	return description{name: fields["Name"], help: fields["Help"], labels: manual.Code(labels...), kind: strings.ToLower(kind)}
+}
+
+// stringOf returns the value of a string literal or of a sum of such literals, and "" for any other expression.
+func stringOf(e ast.Expr) string {
+	result, err := types.Eval(token.NewFileSet(), nil, token.NoPos, types.ExprString(e))
+	if err != nil || result.Value == nil || result.Value.Kind() != constant.String {
+		return ""
+	}
+	return constant.StringVal(result.Value)
+}
+
+// usualMetrics returns the metrics of a node that has run a job.
+func usualMetrics(t *testing.T) map[string]description {
 	t.Helper()
 	registry := prometheus.NewRegistry()
 	workOnce(t, registry)
-	types := map[string]string{}
+	kinds := map[string]string{}
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, f := range families {
-		types[f.GetName()] = strings.ToLower(f.GetType().String())
+		kinds[f.GetName()] = strings.ToLower(f.GetType().String())
 	}
-	rows := map[string]string{}
+	metrics := map[string]description{}
 	for _, d := range describe(registry) {
-		if types[d.name] == "" {
+		if d.kind = kinds[d.name]; d.kind == "" {
 			t.Errorf("%s is registered and not shown by a node that has worked", d.name)
 		}
-		rows[d.name] = fmt.Sprintf("| `%s` | %s | %s | %s |\n", d.name, types[d.name], d.labels, d.help)
+		metrics[d.name] = d
 	}
-	if len(rows) != len(types) {
-		t.Errorf("%d metrics are described and %d shown", len(rows), len(types))
+	if len(metrics) != len(kinds) {
+		t.Errorf("%d metrics are described and %d shown", len(metrics), len(kinds))
 	}
-	table := "| Metric | Type | Labels | Meaning |\n|---|---|---|---|\n"
-	for _, name := range slices.Sorted(maps.Keys(rows)) {
-		table += rows[name]
-	}
-	return table
+	return metrics
 }
 
 // workOnce runs a node that sends one job to itself. The node stops when the test ends. Its registry URL is unreachable.
@@ -163,8 +239,8 @@ func request(t *testing.T, method, url, body string) string {
 	return string(answer)
 }
 
-// description is the name, help text and labels of a metric.
-type description struct{ name, help, labels string }
+// description is the name, help text, labels and type of a metric.
+type description struct{ name, help, labels, kind string }
 
 // describe returns the registered metrics, including those without a value.
 func describe(registry *prometheus.Registry) (list []description) {
@@ -184,7 +260,7 @@ func describe(registry *prometheus.Registry) (list []description) {
 		if labels != "" {
 			labels = "`" + strings.ReplaceAll(labels, ",", "`, `") + "`"
 		}
-		list = append(list, description{m[1], m[2], labels})
+		list = append(list, description{name: m[1], help: m[2], labels: labels})
 	}
 	return list
 }

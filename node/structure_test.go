@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -220,23 +219,6 @@ func TestSleeps(t *testing.T) {
 	for dir, at := range sleeps {
 		if !bubbles[dir] {
 			t.Errorf("%s sleeps, and %s does not use testing/synctest", at, dir)
-		}
-	}
-}
-
-// The generated table has only the metrics of a single node.
-func TestEveryMetricIsDocumented(t *testing.T) {
-	page, err := os.ReadFile("../docs/reference/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	metric := regexp.MustCompile(`(?:Name: +|gauge\()"(aquifer_\w+)",\s*(?:Help|")`)
-	for path := range sources(t, token.NewFileSet()) {
-		text, _ := os.ReadFile(path) // sources has just read it
-		for _, m := range metric.FindAllSubmatch(text, -1) {
-			if !strings.HasSuffix(path, "_test.go") && !strings.Contains(string(page), "`"+string(m[1])+"`") {
-				t.Errorf("metrics.md lacks %s of %s", m[1], path)
-			}
 		}
 	}
 }

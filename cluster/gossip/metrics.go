@@ -29,7 +29,8 @@ func newMetrics(r prometheus.Registerer) metrics {
 		}),
 		healthScore: auto.NewGauge(prometheus.GaugeOpts{
 			Name: "aquifer_gossip_strain",
-			Help: "This node's gossip health score, from 0 (healthy) to 3. A higher score slows its probes to avoid false suspicions.",
+			Help: "This node's gossip health score, from 0 (healthy) to 3. A higher score slows its probes to avoid false suspicions. If it " +
+				"stays above 0, check the node's CPU and network.",
 		}),
 	}
 }

@@ -36,7 +36,7 @@ type promptFlags struct {
 	SystemFile      nonEmpty   `xor:"system" placeholder:"FILE" help:"File with the text of --system."`
 	Schema          nonEmpty   `placeholder:"FILE" help:"JSON Schema of an answer. Each of its fields gets a column."`
 	Temperature     nonEmpty   `placeholder:"NUMBER" help:"Sampling temperature, such as 0."`
-	MaxOutputTokens tokenCount `placeholder:"TOKENS" help:"Limit each answer to this many tokens."`
+	MaxOutputTokens tokenCount `placeholder:"TOKENS" help:"Limit each answer to this many tokens (default at Anthropic: 4096)."`
 	Body            nonEmpty   `placeholder:"JSON" help:"More fields of each request, such as '{\"top_p\": 0.9}'."`
 }
 

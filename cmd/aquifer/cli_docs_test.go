@@ -1,12 +1,15 @@
 package main
 
 import (
-	"os"
+	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/alecthomas/kong"
+
+	"github.com/aquifer-fleet/aquifer/internal/testkit/manual"
 )
 
 func TestEveryClientCommandTakesServer(t *testing.T) {
@@ -23,28 +26,42 @@ func TestEveryClientCommandTakesServer(t *testing.T) {
 	}
 }
 
-// docs/reference/cli.md documents every command, flag and exit code.
-func TestCLIPageIsComplete(t *testing.T) {
-	raw, err := os.ReadFile("../../docs/reference/cli.md")
+func TestReferenceOfCommands(t *testing.T) {
+	parser, err := kong.New(&commands{}, kong.Name("aquifer"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := string(raw)
-	if !strings.Contains(page, exitTable) {
-		t.Errorf("the exit codes differ from those of --help:\n%s", exitTable)
-	}
-	parser, err := kong.New(&commands{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	var index [][]string
+	var sections string
 	for _, leaf := range parser.Model.Leaves(true) {
-		if !strings.Contains(page, "aquifer "+leaf.Path()) {
-			t.Errorf("aquifer %s is not described", leaf.Path())
-		}
-		for _, flag := range leaf.Flags {
-			if !strings.Contains(page, "`--"+flag.Name+"`") {
-				t.Errorf("--%s of aquifer %s is not described", flag.Name, leaf.Path())
-			}
-		}
+		name := "aquifer " + leaf.Path()
+		index = append(index, []string{fmt.Sprintf("[`%s`](#%s)", name, manual.Anchor(name)), leaf.Help})
+		sections += "## " + name + "\n\n" + commandReference(leaf)
 	}
+	manual.Check(t, "cli.md", "exit codes", "```text\n"+exitTable+"```")
+	manual.Check(t, "cli.md", "commands", manual.Table(index, "Command", "Purpose")+sections)
+}
+
+// commandReference returns a command's --help as Markdown.
+func commandReference(command *kong.Node) string {
+	plain := strings.NewReplacer("<", "&lt;", "[", `\[`, "*", `\*`)
+	var rows [][]string
+	for _, arg := range command.Positional {
+		rows = append(rows, []string{manual.Code(arg.Summary()), plain.Replace(arg.Help)})
+	}
+	for _, flag := range command.Flags {
+		if flag.Hidden {
+			continue
+		}
+		help := plain.Replace(flag.Help)
+		if len(flag.Envs) > 0 {
+			help += " Its variable is " + manual.Code(flag.Envs...) + "."
+		}
+		rows = append(rows, []string{manual.Code(flag.String()), help})
+	}
+	text := fmt.Sprintf("%s\n\n```text\naquifer %s\n```\n\n", command.Help, command.Summary()) + manual.Table(rows, "Argument or flag", "Meaning")
+	if c, ok := reflect.TypeAssert[exampleProvider](command.Target.Addr()); ok {
+		text += "```text\n" + c.examples() + "```\n\n"
+	}
+	return text
 }

@@ -27,7 +27,7 @@ type filterFlags struct {
 	Reason         nonEmpty       `once:"" help:"Only jobs whose failure reason starts with this text." placeholder:"TEXT"`
 	KeyPrefix      nonEmpty       `once:"" help:"Only jobs whose idempotency key starts with this text." placeholder:"TEXT"`
 	OrderKey       nonEmpty       `once:"" help:"Only jobs with this order key." placeholder:"TEXT"`
-	Group          nonEmpty       `once:"" help:"Only the members of this group of the user, and the jobs after it." placeholder:"NAME"`
+	Group          nonEmpty       `once:"" help:"Only the members of this group of the user, and the jobs after it. It needs --user or a user token." placeholder:"NAME"`
 	Hook           nonEmpty       `once:"" name:"webhook" help:"Only jobs whose delivery is in this state: ${deliveries=none, pending}, delivered, rejected, failed or skipped." placeholder:"STATE"`
 	Receiver       nonEmpty       `once:"" help:"Only jobs whose webhook goes to this host." placeholder:"HOST[:PORT]"`
 	Since          *time.Duration `once:"" help:"Only jobs that finished, or are unfinished and were accepted, within this time, such as 30m or 7d." placeholder:"TIME"`

@@ -215,7 +215,6 @@ func (*getCommand) examples() string {
   aquifer job get ID --body > answer.json
   aquifer job get ID --json | jq -r .result.decoded_body    the text of a compressed body
 
-By default, a completed job stays for up to 3 days, and a failed one for up to 14.
 The exit code is 4 if the job has expired, was deleted or never existed.
 `
 }

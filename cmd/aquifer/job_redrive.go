@@ -156,6 +156,7 @@ func (*redriveCommand) examples() string {
 The ids of the new jobs are written to standard output. A job is redriven once, and a filter skips
 reruns that have worked, so the command can be run again.
 Without --status or --response-status, a filter selects only failed jobs.
-Failed jobs stay for up to 14 days, so limit a filter with --since. aquifer job list previews it.
+Failed jobs can stay for many days, so limit a filter with --since. aquifer job list previews it.
+A redrive by filter ends with the age of its oldest job.
 `
 }

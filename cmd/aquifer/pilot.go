@@ -155,6 +155,11 @@ func (*pilotCommand) examples() string {
   aquifer pilot --url http://localhost:8000/search --requests 100 \
       --header 'Content-Type: application/json' --body-file request.json
 
-The reports contain no header, body, path or query. The exit code is 0 whether or not Aquifer helped.
+The reports contain no header, body, path or query. The exit code is 0 whether or not Aquifer helped,
+and 2 if nothing was sent. A fairness of 1 means that all users did equally well.
+
+The pilot follows no redirect, and ignores HTTP_PROXY and the AQUIFER_ variables. After kill -9, the
+headers stay in a temporary directory aquifer-pilot-* until the next pilot removes it. See
+docs/guides/alternatives.md.
 `
 }

@@ -194,8 +194,9 @@ func (*proxyCommand) examples() string {
   aquifer proxy --replay localhost:3000                    WebSockets and streams resume after a lost network
 
 Clients change only the host and port, so leave a path such as /v1 or /mcp out of a server's URL.
-The node is temporary and ignores the settings in the environment. Its API and console are on port 8080,
-or on a free port. For tokens, TLS or a cluster, use aquifer serve and a route with listen.
+The node ignores the settings in the environment, and deletes its store at the end. Its API and console
+are on port 8080, or on a free port. Clients need no token, even those on other machines. For tokens,
+TLS or a cluster, use aquifer serve and a route with listen.
 
 Try next: aquifer status
 `

@@ -74,7 +74,8 @@ func (*runCommand) examples() string {
 
 It sets OPENAI_BASE_URL, ANTHROPIC_BASE_URL and those of other SDKs for the command. A base URL that is
 already set becomes the target. Your commands share one node, which ends after the last. The exit code is
-the command's.
+the command's. If a signal ends it, the code is 128 plus the signal's number, and if there is no such
+command, 127.
 
 Try next: aquifer runs list
 `

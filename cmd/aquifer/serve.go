@@ -123,6 +123,8 @@ func (*serveCommand) examples() string {
       webhooks:  {rps: 100, max_concurrent: 16}
 
 Without that file every target and every webhook receiver gets 2 requests a second, one at a time.
+The node loads a YAML file only if you name one. It chooses GOGC, GOMEMLIMIT and GOMAXPROCS itself,
+unless you set them.
 
 Settings come from the environment, and a flag wins over its variable. aquifer config prints all of
 them. Often used:

@@ -128,6 +128,6 @@ func (*configCommand) examples() string {
   aquifer config --config targets.yaml      with limits for your targets
 
 It validates the settings as serve does. If any are invalid, it lists them all and exits with 2.
-The output is an environment file with secrets redacted. See docs/operate/configuration.md for value formats.
+The output is an environment file with secrets redacted. See docs/reference/settings.md for value formats.
 `
 }

@@ -87,7 +87,8 @@ func (*tokenAddCommand) examples() string {
   export AQUIFER_TOKEN=$(aquifer token add ops --role admin)
 
 The first line of the output is the token. A user's token is followed by the settings for Codex,
-opencode, Cline, Claude Code and Gemini CLI, with --server as the node's address.
+opencode, Cline, Claude Code and Gemini CLI, with --server as the node's address. The token commands
+edit files and contact no node, so reload the node afterwards.
 
 Try next: aquifer reload
 `

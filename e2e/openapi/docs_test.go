@@ -77,21 +77,6 @@ func TestWrongExamplesAreReported(t *testing.T) {
 	}
 }
 
-func TestRouteTableListsEveryOperation(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/api.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for path, item := range load(t).Paths.Map() {
-		for method := range item.Operations() {
-			row := regexp.MustCompile("(?m)^\\|[^|]*(`" + method + " |Any method at `)" + regexp.QuoteMeta(path) + "[`?]")
-			if !row.Match(page) {
-				t.Errorf("the table in docs/reference/api.md lacks %s %s", method, path)
-			}
-		}
-	}
-}
-
 // checker compares examples with the document.
 type checker struct {
 	doc              *openapi3.T

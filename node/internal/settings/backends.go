@@ -34,17 +34,30 @@ type backendBlock struct {
 
 // backendKeys are the keys of backendBlock, in the order in which error messages list them.
 var backendKeys = []key{
-	{"url", routeURLRule, "", nil},
-	{"name", backendNameRule, "", nil},
-	{"api_key_env", apiKeyEnvRule, "", nil},
-	{"api_key_file", apiKeyFileRule, "", nil},
-	{"api_key_header", apiKeyHeaderRule, "", nil},
-	{"models", modelsRule, "", nil},
-	{"spill_after", spillAfterRule, "s", normalizeFloat},
-	{"max_concurrent", maxConcurrentRule, "", normalizeWhole},
-	{"rpm", backendRPMRule, "", normalizeFloat},
-	{"tpm", costPerMinuteRule, "", normalizeFloat},
-	{"regions", regionsRule, "", nil},
+	{"url", routeURLRule, "", nil, "",
+		"The base URL, or `unix:/path`. With the prefix `dns+`, each address of its host is a backend. The node replaces `{region}` with " +
+			"the name of its region."},
+	{"name", backendNameRule, "", nil, "the URL",
+		"Names the backend in the API and in logs. If two backends have the same URL, the default name ends in `#` and the name of the API " +
+			"key's variable or file."},
+	{"api_key_env", apiKeyEnvRule, "", nil, "", "The variable with the backend's own API key."},
+	{"api_key_file", apiKeyFileRule, "", nil, "", "The file with that API key. A relative path starts at the YAML file."},
+	{"api_key_header", apiKeyHeaderRule, "", nil, "the header with the client's token",
+		"The header in which the node sends the API key. In `Authorization`, it puts `Bearer` first, unless the API key starts with a " +
+			"scheme such as `Basic`."},
+	{"models", modelsRule, "", nil, "what the backend lists",
+		"The models that the backend serves. A block maps the name that clients use to the backend's name."},
+	{"spill_after", spillAfterRule, "s", normalizeFloat, "",
+		"How long a call waits for the other backends before it goes to this one. At least one backend must not have it."},
+	{"max_concurrent", maxConcurrentRule, "", normalizeWhole, "the route's",
+		"Requests in flight. If the route sets none either, your own servers have `auto`, and paid APIs have no limit. A backend counts as " +
+			"a paid API if it has `spill_after`, or if it has an API key and the node does not recognize it as an inference server such as vLLM " +
+			"or Ollama."},
+	{"rpm", backendRPMRule, "", normalizeFloat, "",
+		"Requests a minute, evenly spaced. It is a total for all models and all nodes. Further calls go to another backend, or wait."},
+	{"tpm", costPerMinuteRule, "", normalizeFloat, "", "Tokens a minute, under the same rules as `rpm`."},
+	{"regions", regionsRule, "", nil, "",
+		"Instead of `url`: sends calls to the same route in other regions. Such an entry can have only `models` and `spill_after` besides."},
 }
 
 const (

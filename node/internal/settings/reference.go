@@ -7,26 +7,40 @@ import (
 	"strings"
 )
 
-// Reference returns the settings as Markdown tables, one for each section.
+// Reference returns the settings that are not hidden as Markdown tables, one for each section.
 func (l List) Reference() string {
 	var b strings.Builder
-	for i, s := range l {
-		if i == 0 || s.Section != l[i-1].Section {
-			fmt.Fprintf(&b, "\n### %s\n\n| Variable | Default | Values | Meaning |\n|---|---|---|---|\n", s.Section)
+	var section string
+	for _, s := range l {
+		if s.Hidden() {
+			continue
 		}
-		shownDefault := "–"
-		switch {
-		case s.defaultsToAuto():
-			shownDefault = "`auto`"
-		case s.Default != "":
-			shownDefault = "`" + s.Default + "`"
+		if s.Section != section {
+			section = s.Section
+			fmt.Fprintf(&b, "\n### %s\n\n| Variable | Default | Values | Meaning |\n|---|---|---|---|\n", section)
 		}
 		if s.hasFileForm() && l.index(s.Name+fileSuffix) < 0 {
 			s.Doc += " Its file form is `" + s.Name + fileSuffix + "`."
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Name, shownDefault, s.values(), s.Doc)
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Name, s.ShownDefault(), s.values(), s.Doc)
 	}
 	return strings.TrimPrefix(b.String(), "\n")
+}
+
+// Hidden reports whether the reference omits the setting.
+func (s Setting) Hidden() bool { return s.Tag.Get("hidden") == "true" }
+
+// ShownDefault returns the setting's default as Markdown.
+func (s Setting) ShownDefault() string {
+	switch {
+	case s.defaultsToAuto():
+		return "`auto`"
+	case strings.Contains(s.Default, " "): // a description
+		return s.Default
+	case s.Default != "":
+		return "`" + s.Default + "`"
+	}
+	return "–"
 }
 
 // values describes the values that the setting accepts.

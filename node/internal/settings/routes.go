@@ -51,34 +51,68 @@ type routeBlock struct {
 
 // routeKeys are the keys of routeBlock that a block does not have, in the order in which error messages list them.
 var routeKeys = []key{
-	{"url", routeURLRule, "", nil},
-	{"urls", routeURLsRule, "", nil},
-	{"backends", backendsRule, "", nil},
-	{"pool", job.PoolIDRule, "", nil},
-	{"max_wait", maxWaitRule, "s", normalizeWhole},
-	{"max_body", maxBodyRule, "bytes", normalizeWhole},
-	{"resume_for", resumeForRule, "s", normalizeWhole},
-	{"batches", batchesRule, "", normalizeWord},
-	{"isolate_users", boolRule, "", normalizeBool},
-	{"users", usersRule, "", nil},
-	{"listen", listenRule, "", nil},
-	{"trusted_proxies", proxiesRule, "", normalizeList},
-	{"user_header", userHeaderRule, "", nil},
-	{"anonymous", boolRule, "", normalizeBool},
-	{"api", apiRule, "", normalizeWord},
-	{"health_path", healthPathRule, "", nil},
-	{"sticky", boolRule, "", normalizeBool},
-	{"replay", boolRule, "", normalizeBool},
-	{"login_cookie", loginCookieRule, "", nil},
-	{"login_path", loginPathRule, "", nil},
-	{"login_field", loginFieldRule, "", nil},
-	{"session_path", sessionPathRule, "", nil},
-	{"session_backend", sessionBackendRule, "", normalizeWord},
-	{"ca_file", caFileRule, "", nil},
-	{"server_name", serverNameRule, "", nil},
-	{"api_key_env", apiKeyEnvRule, "", nil},
-	{"api_key_file", apiKeyFileRule, "", nil},
-	{"api_key_header", apiKeyHeaderRule, "", nil},
+	{"url", routeURLRule, "", nil, "",
+		"The base URL. Requests cannot reach anything above its path. If it ends in a version such as `/v1`, and a request's path starts " +
+			"with the same, the backend gets `/v1` only once. With `unix:/path`, the node speaks plain HTTP to a socket that it may write to, " +
+			"and sends `Host: localhost` under `/via/`. In a cluster, that backend must run beside every node. Only a route can name a socket."},
+	{"urls", routeURLsRule, "", nil, "",
+		"Instead of `url`: the base URLs of equal servers. It is short for `backends` whose entries have only a `url`."},
+	{"backends", backendsRule, "", nil, "", "Instead of `url`: backends that differ, each with its [own settings](#backends)."},
+	{"pool", job.PoolIDRule, "", nil, "", "Instead of `url`: the ID of a pool whose members register themselves."},
+	{"max_wait", maxWaitRule, "s", normalizeWhole, "`300`", "How long a call may wait to start."},
+	{"max_body", maxBodyRule, "bytes", normalizeWhole, "`32MB`",
+		"The largest request body. `AQUIFER_MAX_BODY_BYTES` replaces the default if it is above 32 MB or below 1 MB. If you set neither, " +
+			"some uploads have no limit; see docs/reference/routes.md."},
+	{"resume_for", resumeForRule, "s", normalizeWhole, "`0`",
+		"How long a call keeps running after its client has hung up, so that the client can return for the response."},
+	{"batches", batchesRule, "", normalizeWord, "`provider`",
+		"With `local`, the node serves OpenAI's Files and Batch API itself, instead of passing those requests on."},
+	{"isolate_users", boolRule, "", normalizeBool, "on for user tokens, if the route has API keys",
+		"Lets each user call models, but reach only that user's files and other stored objects. `true` also covers API tokens, every path, " +
+			"and objects without an owner. `false` shares the account. See docs/operate/security.md#isolate-users."},
+	{"users", usersRule, "", nil, "", "The [limits of single users](#users). The entry `\"*\"` applies to each user separately."},
+	{"listen", listenRule, "", nil, "", "Gives the route a port of its own, at which every path belongs to the route."},
+	{"trusted_proxies", proxiesRule, "", normalizeList, "loopback",
+		"The proxies in front of the route's port, whose `X-Forwarded-For` the node accepts. It needs `listen`. If you set the list, " +
+			"loopback is trusted only if you list it too."},
+	{"user_header", userHeaderRule, "", nil, "",
+		"The header in which a trusted proxy names the user. The node removes it from all other requests. It needs `anonymous: true`, so a " +
+			"route with API keys must use user tokens instead."},
+	{"anonymous", boolRule, "", normalizeBool, "`false`",
+		"Admits clients without a token at the route's port. It needs `listen`, and is not allowed if a backend has an API key. The same " +
+			"route under `/via/` still needs a token."},
+	{"api", apiRule, "", normalizeWord, "`auto`",
+		"With `http`, no request counts as a model call. It is not allowed beside a setting that applies only to model calls, such as " +
+			"`models`."},
+	{"health_path", healthPathRule, "", nil, "a `HEAD` of the backend's URL",
+		"The path for health checks. It starts at the host's root, and not at the path of `url`. It does not apply to well-known model " +
+			"providers, backends with `spill_after`, or members that register themselves."},
+	{"sticky", boolRule, "", normalizeBool, "`false`",
+		"Keeps each user with one backend. Such a user does not spill to another backend while that one is only busy. If several routes use " +
+			"one `pool`, it makes them all sticky."},
+	{"replay", boolRule, "", normalizeBool, "`false`",
+		"Resumes the WebSockets and streamed answers at the route's port after a lost connection, for clients that ask for it. It needs " +
+			"`listen`."},
+	{"login_cookie", loginCookieRule, "", nil, "",
+		"The cookie that holds a visitor's login, and so decides who may open a named WebSocket session. Prefer `login_path`, because a " +
+			"cookie that outlasts a logout gives the browser's next user the last one's sessions. It needs `replay`."},
+	{"login_path", loginPathRule, "", nil, "",
+		"A page of the backend that returns the logged-in user as JSON. The node requests it to decide who may open a named WebSocket " +
+			"session. It needs `replay` and `login_field`."},
+	{"login_field", loginFieldRule, "", nil, "", "Where the response of `login_path` has the user's ID."},
+	{"session_path", sessionPathRule, "", nil, "",
+		"The path whose named sessions servers and jobs can write to. It needs `replay`, and one of `login_path`, `user_header` and user " +
+			"tokens. At this path, a transcript has the user's ID and the session's name as text, and elsewhere only their hash."},
+	{"session_backend", sessionBackendRule, "", normalizeWord, "",
+		"With `none`, the sessions at `session_path` are inboxes, which connect to no backend."},
+	{"ca_file", caFileRule, "", nil, "the system's authorities",
+		"The certificates that the node trusts at the route's `https` backends, except at well-known model providers. A self-signed one " +
+			"works too. A relative path starts at the YAML file, and a reload reads the file again. The node presents no client certificate."},
+	{"server_name", serverNameRule, "", nil, "the URL's host",
+		"The name in the certificates of those backends, if the URL has another host. They also get it as `Host`."},
+	{"api_key_env", apiKeyEnvRule, "", nil, "", "As for a [backend](#backends), if the route has a single `url`."},
+	{"api_key_file", apiKeyFileRule, "", nil, "", "As for a [backend](#backends), if the route has a single `url`."},
+	{"api_key_header", apiKeyHeaderRule, "", nil, "", "As for a [backend](#backends), if the route has a single `url`."},
 }
 
 // The bounds of the values, each with its rule.

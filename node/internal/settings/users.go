@@ -17,9 +17,11 @@ type userBlock struct {
 
 // userKeys are the keys of userBlock, in the order in which error messages list them.
 var userKeys = []key{
-	{"max_concurrent", userConcurrencyRule, "", normalizeWhole},
-	{"tpm", costPerMinuteRule, "", normalizeFloat},
-	{"tokens_per_day", tokensPerDayRule, "", normalizeWhole},
+	{"max_concurrent", userConcurrencyRule, "", normalizeWhole, "", "The user's calls in flight. Further calls wait. It is a total for a cluster."},
+	{"tpm", costPerMinuteRule, "", normalizeFloat, "",
+		"The user's input and output tokens a minute, including cached ones. Further calls wait. It is a total for a cluster."},
+	{"tokens_per_day", tokensPerDayRule, "", normalizeWhole, "",
+		"The user's tokens in a UTC day, after which the node rejects the user's calls. It is a total for all regions."},
 }
 
 const (

@@ -51,36 +51,71 @@ func (s *sharing) UnmarshalYAML(n *yaml.Node) error {
 	return err
 }
 
-// key describes a field of block or routeBlock.
+// key declares a key of the YAML file, for parsing, for error messages and for the reference.
 type key struct {
 	name      string
 	rule      string                          // what the value must be, as error messages quote it
 	unit      string                          // in the form of a unit tag
 	normalize func(n *yaml.Node, unit string) // nil if the value has only one spelling
+	preset    string                          // the default, in Markdown for docs/reference/settings.md; "" if there is none
+	doc       string                          // the meaning, likewise
+}
+
+// sectionKeys are the keys of document.
+var sectionKeys = []key{
+	{name: "defaults", doc: "The [limits](#limits) of every target and webhook receiver. Its `rps` and `max_concurrent` also apply to a route with a " +
+		"single `url` that sets neither, but never to a pool."},
+	{name: "upstreams", doc: "The limits of single hosts. An entry's `rps`, `max_concurrent` and cost budget cover every request to its host."},
+	{name: "targets", doc: "Another name for `upstreams`."},
+	{name: "webhooks", doc: "The limits of every webhook receiver. What is missing here comes from the entry for the receiver's host, and then from " +
+		"`defaults`. Receivers and targets are paced separately, even on the same host."},
+	{name: "routes", doc: "The named [routes](#routes). A name has " + routeNameRule + "."},
+	{name: "pools", doc: "The limits of each pool, by its ID."},
 }
 
 // The keys of block, and those of a route too, in the order in which error messages list them.
 var (
 	limitKeys = []key{
-		{"rps", rpsRule, "requests/s", normalizeFloat},
-		{"max_concurrent", maxConcurrentRule, "", normalizeWhole},
-		{"timeout", timeoutRule, "s", normalizeWhole},
-		{"slow_start", boolRule, "", normalizeBool},
-		{"share_by", shareByRule, "", normalizeWord},
-		{"shared", sharedRule, "", normalizeBool},
-		{"cost", costRule, "", nil},
-		{"cost_per_minute", costPerMinuteRule, "", normalizeFloat},
-		{"weights", "a block with a number for each user", "", nil},
-		{"learn_limits", boolRule, "", normalizeBool},
-		{"hint_scope", hintScopeRule, "", normalizeWord},
-		{"hold_while_down", timeoutRule, "s", normalizeWhole},
-		{"rpm", rpmRule, "", normalizeFloat},
-		{"tpm", costPerMinuteRule, "", normalizeFloat},
+		{"rps", rpsRule, "requests/s", normalizeFloat, "`2`", "Requests a second. A rate such as `500/min` works too, and so does `unlimited`."},
+		{"max_concurrent", maxConcurrentRule, "", normalizeWhole, "`1`",
+			"Requests in flight. With `auto`, the node finds the limit itself, and `auto up to N` caps what it finds. `auto` is the default for " +
+				"your own servers under `urls` or `backends`, and for the plain calls of a route with `listen`, one private `url` and no `rps`."},
+		{"timeout", timeoutRule, "s", normalizeWhole, "`AQUIFER_ATTEMPT_TIMEOUT_SECONDS`",
+			"The time limit of one attempt; 0 means none. A job's `timeout_ms` wins. A route's default is 10 minutes, unless the variable is " +
+				"longer or 0."},
+		{"slow_start", boolRule, "", normalizeBool, "`false`",
+			"Starts at 0.5 requests a second and then speeds up, after an idle period and for each new tenant."},
+		{"share_by", shareByRule, "", normalizeWord, "`dispatch`",
+			"How tenants share the target's jobs. With `dispatch`, each starts the same number. With `use`, they get equal parts of the limit " +
+				"that holds them back. Under `max_concurrent`, a tenant whose jobs take twice as long then starts half as many."},
+		{"shared", sharedRule, "", normalizeBool, "",
+			"By default, a limit that you write is a total for all nodes. `false` applies it to each node, and `region` to each region. With " +
+				"`true`, a missing node keeps its share. See docs/reference/pacing.md#shared-limits."},
+		{"cost", costRule, "", nil, "`job`",
+			"What `cost_per_minute` counts: the field `cost` of each job, or with `llm_tokens` its tokens. Not for webhooks."},
+		{"cost_per_minute", costPerMinuteRule, "", normalizeFloat, "", "The total cost of the jobs that may start in a minute. Not for webhooks."},
+		{"weights", "a block with a number for each user", "", nil, "1 each",
+			"`{checkout: 3}` gives that user three times the share of the others while several users wait. Each of the user's tenants gets that " +
+				"share. Not for webhooks."},
+		{"learn_limits", boolRule, "", normalizeBool, "`false`; `true` for a route with one `url`",
+			"Paces each API key by the rate-limit headers of its responses. Not for webhooks."},
+		{"hint_scope", hintScopeRule, "", normalizeWord, "`target`",
+			"A target can lower its limits with a response header. With `tenant`, that slows only the tenant whose request got the header."},
+		{"hold_while_down", timeoutRule, "s", normalizeWhole, "an hour for jobs and webhooks",
+			"How long work waits for a host that is down, instead of failing; 0 turns the wait off. If it is not set, a call whose client is " +
+				"waiting fails much sooner, or after 30 s at a route with `listen`. If it is set, such a call waits too. Webhooks inherit only the " +
+				"value 0, so write their time under `webhooks`."},
+		{"rpm", rpmRule, "", normalizeFloat, "", "Requests a minute, instead of `rps`."},
+		{"tpm", costPerMinuteRule, "", normalizeFloat, "", "Tokens a minute. It is short for `cost_per_minute` with `cost: llm_tokens`. Not for webhooks."},
 	}
 	jobKeys = []key{
-		{"max_retries", maxRetriesRule, "", normalizeWhole},
-		{"require_2xx", boolRule, "", normalizeBool},
-		{"max_concurrent_per_tenant", perTenantRule, "", normalizeWhole},
+		{"max_retries", maxRetriesRule, "", normalizeWhole, "see docs/guides/retries.md",
+			"The retries of jobs that set none. With -1, a job is retried until its deadline. Webhooks take the value only from `webhooks`. Not " +
+				"for routes."},
+		{"require_2xx", boolRule, "", normalizeBool, "",
+			"`true` retries a job until it gets a 2xx. `false` completes it with a 404 or a redirect. If it is not set, those responses fail a " +
+				"write and complete a read. Not for routes or webhooks."},
+		{"max_concurrent_per_tenant", perTenantRule, "", normalizeWhole, "", "The jobs of one tenant that may be in flight. Not for routes or webhooks."},
 	}
 	blockKeys = slices.Concat(limitKeys, jobKeys)
 	allKeys   = slices.Concat(routeKeys, blockKeys)

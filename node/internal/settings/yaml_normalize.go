@@ -16,7 +16,7 @@ import (
 // unrecognized text unchanged, so that the decoder's errors quote the original.
 func normalizeFile(root *yaml.Node, r *Report) {
 	for name, section := range entriesOf(root) {
-		respellName(name, "defaults", "upstreams", "targets", "webhooks", "routes", "pools")
+		respellName(name, keyNames(sectionKeys)...)
 		if !listsHosts(name.Value) && name.Value != "routes" && name.Value != "pools" {
 			normalizeBlock(section, allKeys, name.Value, r)
 			continue

@@ -191,7 +191,7 @@ func TestAmbiguousFilesKeepTheirMeaningAndWarn(t *testing.T) {
 }
 
 func TestDocumentedFileLoadsWithoutWarnings(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/operate/configuration.md")
+	page, err := os.ReadFile("../../../docs/reference/settings.md")
 	if err != nil {
 		t.Fatal(err)
 	}

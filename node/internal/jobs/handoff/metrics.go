@@ -20,8 +20,9 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	auto := promauto.With(r)
 	jobs := auto.NewCounterVec(prometheus.CounterOpts{
 		Name: "aquifer_handoff_jobs_total",
-		Help: "Jobs in handoffs, by result. given: transferred to a peer; kept: offered to a peer but kept on this " +
-			"node; taken: received from a peer; refused: offered by a peer and rejected.",
+		Help: "Jobs in handoffs, by result. given: transferred to a peer; kept: offered to a peer but kept on this node; taken: " +
+			"received from a peer; refused: offered by a peer and rejected. A stopping node exits before the next scrape, so read " +
+			"taken at its peers.",
 	}, []string{"result"})
 	seconds := auto.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "aquifer_handoff_batch_seconds",

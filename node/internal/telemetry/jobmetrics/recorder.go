@@ -134,7 +134,7 @@ func (r *Recorder) deleteIdle(inQueue map[string]bool) {
 
 func newTenants(auto promauto.Factory) *labelCache[tenant] {
 	jobs := auto.NewCounterVec(prometheus.CounterOpts{
-		Name: "aquifer_tenant_jobs_total", Help: "Finished jobs of a user, whatever their outcome.",
+		Name: "aquifer_tenant_jobs_total", Help: "Finished jobs of a user, whatever their outcome. It covers the first 1,000 users.",
 	}, []string{"tenant"})
 	durations := auto.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "aquifer_tenant_job_duration_seconds", Help: "Time from acceptance to end of a user's jobs.", Buckets: durationBuckets,

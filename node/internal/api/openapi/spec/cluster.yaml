@@ -5,6 +5,7 @@ paths:
       operationId: getOwner
       tags: [node]
       summary: Find the cluster node that owns a user
+      description: All jobs of one `user_id` have one owner, whatever API keys they carry. A forwarded response names it in `X-Aquifer-Cluster-Owner`.
       parameters:
         - {name: user_id, in: query, required: true, schema: {type: string, minLength: 1}}
       responses:

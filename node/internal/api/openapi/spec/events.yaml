@@ -48,7 +48,9 @@ components:
   schemas:
     EventStream:
       type: string
-      description: Server-sent events with JSON data. `x-events` names the schema of each event's data.
+      description: >-
+        Server-sent events with JSON data. The schema of the data depends on the event. A stream lasts at most an hour, and then ends with
+        `closing`.
       x-events:
         proxy_fallback: ProxyFallbackEvent
         rerouted: ReroutedEvent
@@ -62,11 +64,11 @@ components:
         closing: ClosingEvent
     ProxyFallbackEvent:
       type: object
-      description: A proxied request has fallen back to the queue.
+      description: A proxied request has fallen back to the queue. Its ID is 0.
       required: [job_id, reason]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
-        reason: {type: string}
+        reason: {type: string, description: See docs/reference/api.md#fallback-reasons.}
         upstream_status: {type: integer}
     ReroutedEvent:
       type: object
@@ -76,14 +78,14 @@ components:
         region: {type: string}
     QueuedEvent:
       type: object
-      description: The node has accepted the job.
+      description: The node has accepted the job. Its ID is 1.
       required: [job_id, status]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
         status: {$ref: "#/components/schemas/JobStatus"}
     PositionEvent:
       type: object
-      description: The job is waiting in its queue.
+      description: The job is waiting in its queue. The node sends it every 2 s, without a new ID.
       required: [job_id, position]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
@@ -91,14 +93,14 @@ components:
         eta_ms: {type: integer, format: int64}
     DispatchingEvent:
       type: object
-      description: An attempt starts.
+      description: An attempt starts. Its ID is twice the attempt's number. The same event may arrive twice.
       required: [job_id, attempt]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
         attempt: {type: integer}
     RetryingEvent:
       type: object
-      description: An attempt has failed. The next attempt is due at `retry_at`.
+      description: An attempt has failed. The next attempt is due at `retry_at`. Its ID is twice the attempt's number, plus 1.
       required: [job_id, attempt, max_retries, reason, response_status, retry_at]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
@@ -137,10 +139,10 @@ components:
       required: [oldest, reason]
       properties:
         oldest: {type: integer}
-        reason: {type: string}
+        reason: {type: string, description: See docs/reference/api.md#gap-reasons.}
     ClosingEvent:
       type: object
       description: The stream ends before the job has finished. Reconnect with `Last-Event-ID`.
       required: [reason]
       properties:
-        reason: {type: string}
+        reason: {type: string, description: See docs/reference/api.md#closing-reasons.}

@@ -30,7 +30,7 @@ paths:
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Readiness"}
-        "400": {$ref: "#/components/responses/Error"}
+        "400": {$ref: "#/components/responses/Invalid"}
         "503": {$ref: "#/components/responses/Unavailable"}
   /stats:
     get:

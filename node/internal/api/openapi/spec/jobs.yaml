@@ -5,6 +5,7 @@ paths:
       operationId: submitJob
       tags: [jobs]
       summary: Submit a job
+      description: The body may be compressed with `gzip`, `deflate`, `br` or `zstd`. See docs/guides/jobs.md.
       parameters:
         - {$ref: "#/components/parameters/IdempotencyKey"}
         - {$ref: "#/components/parameters/Durability"}
@@ -16,7 +17,7 @@ paths:
       requestBody: {$ref: "#/components/requestBodies/Submission"}
       responses:
         "200":
-          description: The key belongs to an earlier job.
+          description: The idempotency key belongs to an earlier job, which the node returns even if it is overloaded.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Receipt"}
@@ -32,7 +33,9 @@ paths:
       operationId: listJobs
       tags: [jobs]
       summary: List jobs from newest to oldest
-      description: Without `user_id`, the request needs an admin token or a user token.
+      description: >-
+        Without `user_id`, the request needs an admin token or a user token. A page ends early once its jobs have 1 MiB of user IDs, idempotency
+        keys and URLs, so follow `next_cursor` until it is absent.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
         - {$ref: "#/components/parameters/TargetFilter"}
@@ -64,8 +67,9 @@ paths:
       tags: [jobs]
       summary: Delete the finished jobs that match a filter
       description: >-
-        It also deletes their copies outside the scope. Its last page stores it for the nodes in `skipped_nodes`.
-        Without `user_id`, the request needs an admin token or a user token.
+        It keeps the jobs that are unfinished, have a pending webhook or belong to a batch. It also deletes the jobs' copies outside the scope.
+        Follow `next_cursor` to the end, because the last page stores the deletion for the nodes in `skipped_nodes`. Without `user_id`, the request
+        needs an admin token or a user token.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
         - {$ref: "#/components/parameters/TargetFilter"}
@@ -170,6 +174,9 @@ paths:
       operationId: cancelJob
       tags: [jobs]
       summary: Cancel a job
+      description: >-
+        The node fails the job, closes its request if one is in flight, and sends its webhook. A 200 means that the cancellation is on disk, and a
+        409 that the job had already finished.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
       responses:
@@ -225,8 +232,8 @@ components:
     JobID: {name: id, in: path, required: true, schema: {$ref: "#/components/schemas/JobID"}}
     UserFilter: {name: user_id, in: query, description: Selects the jobs of one user., schema: {type: string, minLength: 1}}
     TargetFilter: {name: target, in: query, description: "Selects the jobs for one `host` or `host:port`.", schema: {type: string, minLength: 1}}
-    StatusFilter: {name: status, in: query, schema: {$ref: "#/components/schemas/JobStatus"}}
-    WebhookFilter: {name: webhook, in: query, schema: {$ref: "#/components/schemas/WebhookState"}}
+    StatusFilter: {name: status, in: query, schema: {$ref: "#/components/schemas/JobStatus"}, description: Selects the jobs with this status.}
+    WebhookFilter: {name: webhook, in: query, schema: {$ref: "#/components/schemas/WebhookState"}, description: Selects the jobs whose webhook is in this state.}
     ResponseStatusFilter:
       name: response_status
       in: query
@@ -234,7 +241,7 @@ components:
       schema: {type: string, pattern: "^[1-9]([0-9]{2}|[xX]{2})$"}
     ReasonFilter: {name: reason, in: query, description: Selects the jobs whose failure reason starts with this text., schema: {type: string, minLength: 1}}
     KeyPrefixFilter: {name: key_prefix, in: query, description: Selects the jobs whose idempotency key starts with this text., schema: {type: string, minLength: 1}}
-    ReceiverFilter: {name: receiver, in: query, description: "The `host` or `host:port` of the webhook URL, or `*` for any.", schema: {type: string, minLength: 1}}
+    ReceiverFilter: {name: receiver, in: query, description: "Selects the jobs whose webhook goes to this `host` or `host:port`, or with `*` to any.", schema: {type: string, minLength: 1}}
     OrderKeyFilter: {name: order_key, in: query, description: Selects the jobs with this order key., schema: {type: string, minLength: 1}}
     Since:
       name: since
@@ -348,13 +355,13 @@ components:
         user_id: {type: string}
         idempotent_key: {type: string}
         order_key: {type: string}
-        group: {type: string}
+        group: {type: string, description: The group of which the job is a member.}
         after: {type: string, description: The group that the job waits for.}
         url: {type: string, description: "For a pool job empty, or the path and query of a route's call."}
         pool_id: {type: string}
         method: {type: string}
         webhook_url: {type: string, description: Empty if the job has no webhook.}
-        created_at: {type: integer, format: int64}
+        created_at: {type: integer, format: int64, description: When the node accepted the job.}
         execute_before: {type: integer, format: int64, description: "The deadline that the client set, or 0."}
         execute_after: {type: integer, format: int64, description: When a delayed job is due.}
         max_retries: {type: integer}
@@ -369,21 +376,21 @@ components:
         batch_id: {type: string, description: The batch whose line the job runs.}
         request_withheld: {type: boolean, description: "The body and the credentials were not stored, so the job cannot be redriven."}
         reason: {type: string, description: Why the job failed.}
-        redrive_of: {$ref: "#/components/schemas/JobID"}
-        redriven_as: {$ref: "#/components/schemas/JobID"}
+        redrive_of: {$ref: "#/components/schemas/JobID", description: The job that this one runs again.}
+        redriven_as: {$ref: "#/components/schemas/JobID", description: The job that has run this one again.}
         response_status: {type: integer, description: The HTTP status of the latest attempt that has ended. Absent without a response.}
         duration_ms: {type: integer, format: int64, description: The duration of that attempt.}
-        webhook: {$ref: "#/components/schemas/WebhookStatus"}
-        headers: {$ref: "#/components/schemas/Headers"}
+        webhook: {$ref: "#/components/schemas/WebhookStatus", description: The state of the webhook's delivery.}
+        headers: {$ref: "#/components/schemas/Headers", description: The headers of the request.}
         webhook_headers: {$ref: "#/components/schemas/Headers"}
-        progress: {$ref: "#/components/schemas/Progress"}
+        progress: {$ref: "#/components/schemas/Progress", description: Where the job's time went.}
         region: {type: string, description: "The region that has the job. Only in lists, and only if the nodes have regions."}
-        waiting: {$ref: "#/components/schemas/Waiting"}
+        waiting: {$ref: "#/components/schemas/Waiting", description: Why the job is not running.}
         attempts:
           type: array
           description: The attempts that have ended. The list holds at most the first attempt and the latest 49.
           items: {$ref: "#/components/schemas/Attempt"}
-        result: {$ref: "#/components/schemas/Result"}
+        result: {$ref: "#/components/schemas/Result", description: "The target's final response, once the job has finished."}
     Progress:
       type: object
       description: Where the job's time went.
@@ -393,7 +400,7 @@ components:
         elapsed_ms: {type: integer, format: int64, description: "The time from the job's acceptance until its end, or until now."}
         wait_ms: {type: integer, format: int64, description: The part of that time outside of attempts.}
         run_ms: {type: integer, format: int64, description: The part of that time in attempts.}
-        wait_reason: {type: string, description: "What a waiting job waits for now, and what any other has waited for the longest. The pacing reference lists the reasons."}
+        wait_reason: {type: string, description: "What a waiting job waits for now, and what any other has waited for the longest. See docs/reference/pacing.md#wait-reasons."}
         backend: {type: string, description: The pool member or the host that got the latest request. Absent while the job waits.}
     Waiting:
       type: object
@@ -409,7 +416,7 @@ components:
         down_since: {type: integer, format: int64, description: "With `target_down`, when the target went down."}
         held_until: {type: integer, format: int64, description: "With `target_down`, when the target's jobs begin to fail."}
         last_error: {type: string, description: "With `target_down`, the latest failure at the target."}
-        since: {type: integer, format: int64}
+        since: {type: integer, format: int64, description: When this wait began.}
     Attempt:
       type: object
       required: [number, started_at, duration_ms, response_status]
@@ -418,8 +425,8 @@ components:
         started_at: {type: integer, format: int64}
         duration_ms: {type: integer, format: int64}
         response_status: {type: integer, description: "The HTTP status, or 0 if there was no response."}
-        error: {type: string, description: "The error class, such as `timeout`, if there was no complete response."}
-        late: {type: boolean, description: The response arrived too late to affect the job.}
+        error: {type: string, description: "Why there was no complete response, such as `timeout`. See docs/reference/api.md#error-classes."}
+        late: {type: boolean, description: No node sets it. It remains for released clients.}
         maybe_executed: {type: boolean, description: The attempt failed and the target may have read the request.}
         retry_after: {type: string, description: "The wait that the target asked for, as the target wrote it."}
         retry_wait_ms: {type: integer, format: int64, description: How long the job waited after this attempt.}
@@ -435,7 +442,7 @@ components:
         content_type: {type: string}
         body: {type: string, description: "The body, or its start if `body_truncated` is set."}
         body_encoding: {$ref: "#/components/schemas/BodyEncoding"}
-        body_truncated: {type: boolean}
+        body_truncated: {type: boolean, description: The node has not kept the whole body.}
         headers: {$ref: "#/components/schemas/Headers"}
         decoded_body: {type: string, description: "The decompressed body, up to 1 MiB. Present only if the body is compressed text."}
         decoded_truncated: {type: boolean, description: "`decoded_body` is only the start of the text."}

@@ -5,9 +5,10 @@ paths:
       operationId: proxyRequest
       tags: [proxy]
       summary: Send a request now and wait for the response
-      description: |
-        The node relays the target's status, headers and body, and adds `X-Aquifer-Target-Response`. If the target is overloaded,
-        the job joins the queue and the response is the job's event stream.
+      description: >-
+        The node relays the target's status, headers and body, and adds `X-Aquifer-Target-Response`. If the target is overloaded, the job joins the
+        queue, and the response is the job's event stream. A job with a delay, an order key, `group` or `after` gets 400. See
+        docs/guides/results.md#wait-for-a-response.
       parameters:
         - {$ref: "#/components/parameters/IdempotencyKey"}
         - {$ref: "#/components/parameters/Durability"}
@@ -43,6 +44,7 @@ paths:
                   - {$ref: "#/components/schemas/TargetJSON"}
             "*/*": *bytes
   /via/{name}/{path}:
+    summary: Send a request through a named route
     description: |
       Sends a request of any method to the base URL of a named route, at the target's pace. The query, the body and the headers,
       including `Authorization`, go to the target. The usual client is the target's own SDK, with `/via/{name}` as its base URL.

@@ -6,8 +6,9 @@ paths:
       tags: [proxy]
       summary: List the named routes, with their calls and quotas for each API key and model
       description: >-
-        The counters cover the calls whose clients waited for the response: those at this node, or with a scope those at
-        all of its nodes. A route then has one entry for each region. Without `user_id`, an admin token is required.
+        The counters cover the calls whose clients waited for the response: those at this node, or with a scope those at all of its nodes. A route
+        then has one entry for each region. Without `user_id`, an admin token is required. Each node counts from its start. It takes `down` and the
+        backends' `health` from the node in `owner_id`.
       parameters:
         - {$ref: "#/components/parameters/ReportScope"}
         - {name: user_id, in: query, description: Counts only this user's calls., schema: {type: string, minLength: 1}}

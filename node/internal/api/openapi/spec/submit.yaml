@@ -6,8 +6,10 @@ paths:
       tags: [jobs]
       summary: Submit up to 1,000 jobs
       description: >-
-        The node accepts or rejects each job separately. If it rejects a member of a group, it also rejects the later
-        jobs after that group: with 503 after a 429 or a 5xx, and otherwise with 400.
+        The node accepts or rejects each job separately, and queues each user's jobs in the order of the request. If a job gets a 429 or a 5xx, the
+        later jobs with its order key get 503, so that you can resend them in order. A job after a group is accepted after the request's members of
+        that group. If one of those is rejected or has `payload_mismatch`, that job is rejected too: with 503 after a 429 or a 5xx, and otherwise
+        with 400. The whole request must fit into `AQUIFER_MAX_BODY_BYTES`.
       parameters:
         - {$ref: "#/components/parameters/Durability"}
       requestBody:
@@ -166,11 +168,11 @@ components:
     Accepted:
       description: The node has stored a new job.
       headers:
-        X-Aqueduct-Durability: {schema: {$ref: "#/components/schemas/Durability"}}
+        X-Aqueduct-Durability: {schema: {$ref: "#/components/schemas/Durability"}, description: The durability that the job has.}
         X-Aqueduct-Active-Queues: {description: The tenants with unfinished jobs for the target., schema: {type: integer}}
         X-Aqueduct-Upstream-Backlog: {description: The target's unfinished jobs., schema: {type: integer}}
         X-Aqueduct-Queue-Backlog: {description: The tenant's unfinished jobs for the target., schema: {type: integer}}
-        X-Aqueduct-Admission-Pressure: {description: Rises from 0 to 1 as the backlog nears its limit., schema: {type: number, format: double}}
+        X-Aqueduct-Admission-Pressure: {description: "0 until the backlog is at 70 % of its limit, and then rising to 1 at the limit.", schema: {type: number, format: double}}
         X-Aqueduct-Rps: {description: "The advised rate of submissions, with `AQUIFER_INBOUND_RPS_ENABLED`.", schema: {type: number, format: double}}
       content:
         application/json:
@@ -184,33 +186,43 @@ components:
     IdempotencyScope:
       type: string
       enum: [user, shared]
-      description: The scope `shared` uses one key across all users, and requires `AQUIFER_SHARED_IDEMPOTENCY_ENABLED`.
+      description: >-
+        With `shared`, all users who submit an idempotency key get the same job, and only the first submitter's webhook is sent. It requires
+        `AQUIFER_SHARED_IDEMPOTENCY_ENABLED`, and a user token cannot use it. In a cluster, such an idempotency key has an owner of its own.
     SubmittedHeaders:
       type: [object, "null"]
-      description: A header whose value is `null` counts as absent.
+      description: Up to 200 headers. A header whose value is `null` counts as absent.
       maxProperties: 200
       additionalProperties: {type: [string, number, boolean, "null"]}
     Submission:
       type: object
-      description: A job to submit. Exactly one of `url` and `pool_id` is required. The node ignores unknown fields with a warning, but rejects another queue's name for a field that the job lacks, such as `payload` without `body`.
+      description: >-
+        A job to submit. Exactly one of `url` and `pool_id` is required. The node ignores an unknown field, and names it under `warnings` and in
+        the header `X-Aqueduct-Warning`. A field of another queue gets 400 unless the job also has the field that replaces it here. Use `body` for
+        `payload`, `data`, `json` and `request_body`; `delay_ms` or `execute_after` for `delay`, `delay_seconds`, `execute_at`, `run_at`,
+        `scheduled_at`, `schedule_time` and `not_before`; `order_key` for `ordering_key` and `message_group_id`; and `webhook_url` for `webhook`,
+        `callback` and `callback_url`.
       required: [method]
       properties:
-        user_id: {type: [string, integer], description: The user that the job belongs to. Required unless the request has a user token.}
+        user_id: {type: [string, integer], description: "The user that the job belongs to, in at most 4 KiB. Required unless the request has a user token."}
         idempotent_key:
           type: [string, integer]
-          description: The node keeps one job for each user and key. Required unless the request has `Idempotency-Key`.
-        idempotency_scope: {$ref: "#/components/schemas/IdempotencyScope"}
+          description: >-
+            The idempotency key, in at most 8 KiB. The node keeps one job for each user and idempotency key. Required unless the request has the
+            header `Idempotency-Key`.
+        idempotency_scope: {$ref: "#/components/schemas/IdempotencyScope", description: Whether the idempotency key matches across users. The default is `user`.}
         method: {type: string, description: Any HTTP method except `CONNECT`.}
-        url: {type: string, description: An absolute `http` or `https` URL without credentials.}
+        url: {type: string, description: "An absolute `http` or `https` URL of at most 64 KiB, with an ASCII host and no credentials."}
         pool_id: {type: string, description: The pool whose members receive the job.}
-        headers: {$ref: "#/components/schemas/SubmittedHeaders"}
+        headers: {$ref: "#/components/schemas/SubmittedHeaders", description: The headers of the request.}
         body:
-          description: A string, which is sent byte for byte, or an object or array, which is sent as JSON.
-        body_base64: {type: string, contentEncoding: base64, description: A binary body instead of `body`.}
+          description: >-
+            A string, which is sent byte for byte, or an object or array, which is sent as JSON. The node adds no `Content-Type` for a string.
+        body_base64: {type: string, contentEncoding: base64, description: "A binary body instead of `body`, in standard base64 with padding."}
         webhook_url:
           type: string
           description: >-
-            Where the node posts the result. `session:NAME`, with the name percent-encoded and an optional query of `route`,
+            Where the node posts the result, in at most 64 KiB. `session:NAME`, with the name percent-encoded and an optional query of `route`,
             `user_id` and `host`, delivers it to a WebSocket session instead.
         webhook_headers:
           $ref: "#/components/schemas/SubmittedHeaders"
@@ -243,13 +255,14 @@ components:
         order_key:
           type: string
           maxLength: 256
-          description: One user's jobs with the same order key run one at a time, in the order of acceptance. At most 256 bytes, without control characters. Not available at `/proxy` or with the scope `shared`.
+          description: >-
+            One user's jobs with the same order key run one at a time, in the order of acceptance, whatever their targets and priorities. It has no
+            control characters. Beyond 10,000 unfinished jobs with one order key, a submission gets 429. Not available at `/proxy` or with the
+            scope `shared`.
         group:
           type: [string, integer]
           maxLength: 256
-          description: >-
-            Makes the job a member of its user's group of that name, which has at most 256 bytes.
-            Not available at `/proxy` or with the scope `shared`.
+          description: Makes the job a member of its user's group of that name. Not available at `/proxy` or with the scope `shared`.
         after:
           type: [string, integer]
           maxLength: 256
@@ -257,8 +270,18 @@ components:
             The job waits until no member of this group is unfinished, so submit the members first. A POST without a
             body gets `GroupResults`. It must differ from `group`, and is not available with `order_key`, at `/proxy`
             or with the scope `shared`.
-        execute_before: {type: integer, format: int64, minimum: 0, description: The node does not send the job after this time.}
-        execute_after: {type: integer, format: int64, description: Delays the job until this time. The limit is 30 days.}
+        execute_before:
+          type: integer
+          format: int64
+          minimum: 0
+          description: >-
+            The node does not send the job after this time. If it has already passed, the job is accepted and fails.
+        execute_after:
+          type: integer
+          format: int64
+          description: >-
+            Delays the job until this time, by at most 30 days. The job then joins the back of its user's queue, and jobs that are due together keep
+            their order. Not available at `/proxy`.
         delay_ms: {type: integer, format: int64, description: Delays the job by this duration instead of `execute_after`.}
     Receipt:
       type: object
@@ -266,12 +289,19 @@ components:
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
         status: {$ref: "#/components/schemas/JobStatus"}
-        duplicate: {type: boolean, description: The key belongs to an earlier job.}
-        payload_mismatch: {type: boolean, description: "The earlier job has a different request, apart from credentials, trace headers and the spelling of JSON."}
+        duplicate: {type: boolean, description: The idempotency key belongs to an earlier job.}
+        payload_mismatch:
+          type: boolean
+          description: >-
+            The earlier job has another method, URL, headers or body, or is outside this job's group. The comparison ignores three things. It ignores
+            credentials: headers with a secret name, except `Idempotency-Key` and names of data such as `X-Routing-Key`, and parameters such as
+            `access_token` or `api_key`, but not `key`, `code` or `token`. It ignores trace headers, such as `traceparent`, `baggage`, `X-Request-Id`
+            and `X-Correlation-Id`. And in a body whose `Content-Type` is JSON, it ignores white space, escapes, the order of names, and the spelling
+            of numbers.
         job_gone: {type: boolean, description: "The earlier job has run, and the node has deleted it for room. Its ID gets 404."}
         result_key: {type: string, description: The result's key in the shared idempotency store.}
-        redrive_of: {$ref: "#/components/schemas/JobID"}
-        result: {$ref: "#/components/schemas/Result"}
+        redrive_of: {$ref: "#/components/schemas/JobID", description: The job that this one runs again.}
+        result: {$ref: "#/components/schemas/Result", description: "At `/proxy`, the result of the earlier job if that has finished."}
         warnings: {type: array, items: {type: string}, description: Likely mistakes in the submission.}
     Batch:
       type: object

@@ -264,7 +264,7 @@ components:
       properties:
         state: {type: string, enum: [closed, open]}
         kind: {type: string, enum: [queue, reroute]}
-        reason: {type: string}
+        reason: {type: string, description: "`upstream_unreachable`, `upstream_overloaded` or `queue_active`."}
         since: {type: integer, format: int64}
         until: {type: integer, format: int64}
     Override:

@@ -6,8 +6,10 @@ paths:
       tags: [protocols]
       summary: Write a message into a session, or a list of messages into any sessions
       description: >-
-        Starts the session if need be. Clients get an event whose ID is `append:` and `message_id`. A repeat is safe.
-        A request without a query has a list, whose messages name their sessions, and gets 200 with a result for each.
+        The node starts the session if need be. Clients get an event whose ID is `append:` and `message_id`. After a 429, a 503 or a timeout, send
+        the same request again. A 429 means that the session's node is out of memory or disk space, and a 413 that the body exceeds
+        `AQUIFER_WS_MAX_MESSAGE_BYTES`. A request without a query has a list, whose messages name their sessions. It gets 200 with a result for
+        each, even if some fail. One session's messages are recorded in order, and those that the node has not begun after 15 s get 503.
       parameters:
         - {name: session_id, in: query, description: "The session's ID, or its name at a site. Required for a single message.", schema: {type: string}}
         - {$ref: "#/components/parameters/SessionUser"}
@@ -74,7 +76,9 @@ paths:
       operationId: deleteWebSocketSessions
       tags: [protocols]
       summary: Delete the transcripts of all of a user's sessions
-      description: A 503 names the nodes that may still have some. Repeat the request then. A 409 asks for `host`, because a route has the user's ID at several.
+      description: >-
+        A 503 names the nodes that may still have some. Repeat the request then. A 409 asks for `host`, because a route has the user's ID at
+        several. A user's sessions are those of the user's token, and those at a route's `session_path`.
       security: *admin
       parameters:
         - {name: user_id, in: query, required: true, schema: {type: string}}
@@ -120,7 +124,9 @@ paths:
       operationId: deleteWebSocketTranscript
       tags: [protocols]
       summary: Delete a session's transcript
-      description: Exactly one of `session_id` and `key` is required. After a 503, a member may still have the transcript.
+      description: >-
+        Exactly one of `session_id` and `key` is required. After a 503, a member may still have the transcript. The deletion includes the commands
+        that still wait and the holder's copy, but not backups. A holder that is stopped keeps its copy until it starts again.
       security: *admin
       parameters:
         - {name: session_id, in: query, schema: {type: string}}
@@ -158,7 +164,11 @@ components:
       type: object
       required: [message_id, payload]
       properties:
-        message_id: {type: string, minLength: 1, description: Unique in the session.}
+        message_id:
+          type: string
+          minLength: 1
+          description: >-
+            Unique in the session, in at most 249 bytes. While the message is in the transcript, a repeat adds nothing, even with another payload.
         payload: {description: 'Any JSON value. A page gets `{"$text":"…"}` as that text, and `{"$binary":"…"}` as the bytes of that base64.'}
     SessionMessageList:
       type: object

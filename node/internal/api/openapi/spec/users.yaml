@@ -46,7 +46,7 @@ paths:
       description: >-
         Cancels the user's jobs and batches, drops the user's webhooks, and deletes the user's jobs, idempotency keys, files, batches and sessions.
         The usage stays under the name `(deleted)`, and jobs with the `idempotency_scope` `shared` stay too. A repeat is harmless, and the deletion
-        continues if the client leaves. It requires an API token or an admin token.
+        continues if the client leaves. After a 409 or a 503, nothing was removed.
       parameters:
         - {name: id, in: path, required: true, schema: {type: string, minLength: 1}, description: The user's ID.}
         - name: host
@@ -95,7 +95,7 @@ components:
               error: {type: string}
               away: {type: boolean, description: "The node has left its cluster, or the region is silent."}
               stopped: {type: boolean, description: It is known not to run.}
-        operation_id: {type: string, description: Present if the deletion is stored for absent nodes.}
+        operation_id: {type: string, description: "Present if the deletion is stored for absent nodes. If nodes were skipped without it, repeat the request later."}
         may_still_run: {type: boolean, description: "Present if nodes were skipped, unless all of them are stopped and the deletion is stored."}
     UserTimeline:
       type: object

@@ -121,7 +121,7 @@ components:
     WebhookState:
       type: string
       enum: [none, pending, delivered, rejected, failed, skipped]
-      description: The state is `skipped` if a client already got the result from a stream or in a response.
+      description: The state of a webhook's delivery. See docs/reference/api.md#webhook-states.
     WebhookStatus:
       type: object
       required: [state, attempts, last_status]
