@@ -33,7 +33,7 @@ type Config struct {
 
 	DBPath string `section:"Storage" env:"DB_PATH" envDefault:"aquifer.db" unit:"path" doc:"Directory of the Pebble store, or file of the SQLite store."`
 	// StoreBackend is "pebble" or "sqlite".
-	StoreBackend string `env:"AQUIFER_STORE_BACKEND" envDefault:"pebble" oneof:"pebble,sqlite" doc:"Kind of store to create. An existing file at DB_PATH is always opened with SQLite. See docs/operate/node.md."`
+	StoreBackend string `env:"AQUIFER_STORE_BACKEND" envDefault:"pebble" oneof:"pebble,sqlite" doc:"Kind of store to create. An existing file at DB_PATH is always opened with SQLite. A cluster can mix both. SQLite uses one CPU core, locks its file while the node runs, and shrinks only by VACUUM. To change a member's kind, stop it so that it hands off its jobs, and start it with a new DB_PATH. See docs/operate/node.md."`
 	Pebble       PebbleConfig
 	// DBMaxBytes is the store size above which new jobs are rejected. Auto derives it from the size of the volume.
 	DBMaxBytes   AutoInt `env:"AQUIFER_DB_MAX_BYTES" envDefault:"auto" unit:"bytes" doc:"Store size above which new jobs are rejected. auto is 80% of the space available to the store; 0 turns the check off."`
@@ -42,8 +42,8 @@ type Config struct {
 	MaxBodyBytes int64 `section:"Intake" env:"AQUIFER_MAX_BODY_BYTES" envDefault:"1048576" unit:"bytes" min:"0" doc:"Largest request body that the API accepts; 0 means no limit."`
 	// MemoryLimitMB is the memory use above which new jobs are rejected. Auto derives it from the available memory.
 	MemoryLimitMB            AutoInt  `env:"AQUIFER_MEMORY_LIMIT_MB" envDefault:"auto" unit:"MB" doc:"Process memory above which new jobs are rejected. auto is 70% of the container's or the machine's memory; 0 turns the check off."`
-	RetryAfterSeconds        int      `env:"AQUIFER_RETRY_AFTER_SECONDS" envDefault:"5" unit:"s" min:"1" max:"60" doc:"Retry-After of the first rejection under overload. It doubles with each consecutive rejection, up to 60 s."`
-	AllowedURLDomains        []string `env:"AQUIFER_ALLOWED_URL_DOMAINS" unit:"hosts" doc:"Comma-separated hosts that are allowed in a job's url, including their subdomains. Empty allows all hosts."`
+	RetryAfterSeconds        int      `env:"AQUIFER_RETRY_AFTER_SECONDS" envDefault:"5" unit:"s" min:"1" max:"60" doc:"Retry-After of the first rejection under overload. It doubles with each consecutive rejection, up to 60 s. It is also the least Retry-After of a call that a stopping lone node rejects, so raise it if restarts will take longer than they have so far."`
+	AllowedURLDomains        []string `env:"AQUIFER_ALLOWED_URL_DOMAINS" unit:"hosts" doc:"Comma-separated hosts that are allowed in a job's url, including their subdomains. Empty allows all hosts. It also covers the backends of WebSockets and routes, but not members that register with a pool."`
 	AllowedWebhookDomains    []string `env:"AQUIFER_ALLOWED_WEBHOOK_DOMAINS" unit:"hosts" doc:"Comma-separated hosts that are allowed in a job's webhook_url, including their subdomains. Empty allows all hosts."`
 	SharedIdempotencyEnabled bool     `env:"AQUIFER_SHARED_IDEMPOTENCY_ENABLED" envDefault:"false" doc:"Allows jobs with idempotency_scope shared, whose keys are common to all users."`
 	IdempotencyStrict        bool     `env:"AQUIFER_IDEMPOTENCY_STRICT" envDefault:"false" doc:"Responds with 422 when a known idempotency key arrives with a different payload, instead of 200 with payload_mismatch."`
@@ -63,7 +63,7 @@ type Config struct {
 	RetryAfterMaxSeconds   int      `env:"AQUIFER_RETRY_AFTER_MAX_SECONDS" envDefault:"3600" unit:"s" min:"1" max:"86400" doc:"Longest Retry-After that the node honors. Longer values are capped."`
 	MaxResponseBytes       int64    `env:"AQUIFER_RESPONSE_MAX_BYTES" envDefault:"16777216" unit:"bytes" min:"1" doc:"Largest response body that is kept for a result, a webhook or an event. A longer body is truncated and marked as such. POST /proxy streams any size."`
 	FollowRedirects        int      `env:"AQUIFER_FOLLOW_REDIRECTS" envDefault:"0" min:"0" max:"5" doc:"Number of redirects that an attempt follows. With 0, the redirect response is the job's result."`
-	Egress                 string   `env:"AQUIFER_EGRESS" envDefault:"auto" oneof:"auto,any,public" doc:"Addresses that the node may connect to. public blocks private, loopback and shared (carrier-grade NAT) addresses. auto is public for user tokens, and any for all else. Link-local and cloud metadata addresses are always blocked."`
+	Egress                 string   `env:"AQUIFER_EGRESS" envDefault:"auto" oneof:"auto,any,public" doc:"Addresses that the node may connect to. public blocks private, loopback and shared (carrier-grade NAT) addresses. auto is public for user tokens, and any for all else. Link-local and cloud metadata addresses are always blocked. It covers jobs, routes, pool members, WebSocket backends, webhooks, redirects and a control plane. With auto, a user token still reaches routes, pools and AQUIFER_WS_DEFAULT_UPSTREAM."`
 	EgressAllow            []string `env:"AQUIFER_EGRESS_ALLOW" unit:"hosts or CIDRs" doc:"Comma-separated hosts, addresses or CIDRs that are exempt from all blocks of AQUIFER_EGRESS."`
 
 	ResultMaxBytes      int64 `section:"Results and streams" env:"AQUIFER_RESULT_MAX_BYTES" envDefault:"16777216" auto:"true" unit:"bytes" min:"0" doc:"How much of a response body a job keeps; 0 keeps none. auto follows AQUIFER_RESPONSE_MAX_BYTES, but a relayed response keeps 64 KiB unless its route's call has an Idempotency-Key or its client has left POST /proxy."`
@@ -98,14 +98,14 @@ type Config struct {
 	Tracing TracingConfig
 
 	ShutdownTimeoutSeconds int  `section:"Shutdown" env:"AQUIFER_SHUTDOWN_TIMEOUT_SECONDS" envDefault:"30" auto:"true" unit:"s" min:"1" max:"3600" doc:"Time limit for the whole shutdown. Unfinished work stays on disk for the next start. With auto, a cluster node with a running peer gives the calls of routes longer to finish. See docs/operate/upgrade.md#shutdown."`
-	ShutdownQuiesceMS      int  `env:"AQUIFER_SHUTDOWN_QUIESCE_MS" envDefault:"500" unit:"ms" min:"0" max:"60000" doc:"How long the API stays open at shutdown while rejecting new jobs, so that load balancers notice that the node is draining."`
+	ShutdownQuiesceMS      int  `env:"AQUIFER_SHUTDOWN_QUIESCE_MS" envDefault:"500" unit:"ms" min:"0" max:"60000" doc:"How long the API stays open at shutdown while rejecting new jobs, so that load balancers notice that the node is draining. Raise it for a slow load balancer. The node waits at most half of the shutdown timeout."`
 	ShutdownKeepBacklog    bool `env:"AQUIFER_SHUTDOWN_KEEP_BACKLOG" envDefault:"false" doc:"Makes a node without a peer stop once its attempts in flight have ended, and leave its backlog to the next start. Set it if the disk outlives the process."`
 
 	DebugAddr string `section:"Logging and profiling" env:"AQUIFER_DEBUG_ADDR" unit:"host:port" doc:"Address of the pprof server, which has no TLS; off when empty. Other machines need an admin token, or a trusted network if the node has no tokens."`
 	Log       string `env:"AQUIFER_LOG" envDefault:"auto" oneof:"auto,json,text" doc:"Log format. auto is text on a terminal and json otherwise."`
 	LogLevel  string `env:"AQUIFER_LOG_LEVEL" envDefault:"info" oneof:"debug,info,warn,error" doc:"Lowest level that is logged."`
-	AccessLog bool   `env:"AQUIFER_ACCESS_LOG" envDefault:"false" doc:"Log a line for each request to a route, with its path, client, status and times. See docs/operate/monitoring.md."`
-	LogCalls  bool   `env:"AQUIFER_LOG_CALLS" envDefault:"false" doc:"Log a line for each call of a route, with its user, model, backend, wait and tokens."`
+	AccessLog bool   `env:"AQUIFER_ACCESS_LOG" envDefault:"false" doc:"Logs a line for each request to a route, with its path, client, status and times. The line appears at any AQUIFER_LOG_LEVEL. It also has kind, request_bytes and response_bytes, and owner if the node has forwarded the request. A WebSocket is logged when it closes, and the node's own API is not logged. See docs/operate/monitoring.md."`
+	LogCalls  bool   `env:"AQUIFER_LOG_CALLS" envDefault:"false" doc:"Logs a line for each call of a route, with its user, model, backend, wait and tokens."`
 
 	// Targets holds the limits of each target, and Webhooks those of each webhook receiver. FromEnv reads both from the YAML file.
 	Targets  Targets `env:"-"`
@@ -265,11 +265,11 @@ func (p PebbleConfig) FlushInterval() time.Duration { return milliseconds(p.Flus
 
 // PacingConfig holds the rate-limit and fairness settings that apply to all targets.
 type PacingConfig struct {
-	AccountQueue          string `section:"Pacing and fairness" env:"AQUIFER_ACCOUNT_QUEUE" envDefault:"on" oneof:"on,off" doc:"on gives each tenant (user and API key) its own queue at each target. With off, tenants share one queue unless the target or the client requests isolation."`
+	AccountQueue          string `section:"Pacing and fairness" env:"AQUIFER_ACCOUNT_QUEUE" envDefault:"on" oneof:"on,off" doc:"on gives each tenant (user and API key) its own queue at each target. With off, tenants share one queue unless the target or the client requests isolation. One tenant's 429 then slows all of them, weights have no effect, and a high priority passes other tenants' jobs too. Jobs for a route's host also get the route's default limits."`
 	HintTTLSeconds        int    `env:"AQUIFER_HINT_TTL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"86400" doc:"How long a limit from a target's response headers stays in effect after the target last sent it. A higher value protects the target longer, but also keeps an outdated limit longer."`
 	IdleTimeoutSeconds    int    `env:"AQUIFER_IDLE_TIMEOUT_SECONDS" envDefault:"300" unit:"s" min:"1" max:"86400" doc:"How long a target must have had no work to count as idle. Slow start, if enabled, applies again to an idle target."`
 	MaxPendingPerUpstream int    `env:"AQUIFER_MAX_PENDING_PER_UPSTREAM" envDefault:"10000" unit:"jobs" min:"0" doc:"Unfinished jobs per target above which new jobs are rejected. Tenants share the limit fairly, and tenants with short queues are admitted up to 125% of it. A target can set its own limit with X-Aqueduct-Max-Backlog. 0 turns the check off."`
-	MaxPendingWebhooks    int    `env:"AQUIFER_MAX_PENDING_WEBHOOKS_PER_USER" envDefault:"1000" unit:"deliveries" min:"0" doc:"Undelivered webhooks per user above which a growing share of the user's new jobs with a webhook is rejected. It applies only while other tenants have work on the node. 0 turns the check off."`
+	MaxPendingWebhooks    int    `env:"AQUIFER_MAX_PENDING_WEBHOOKS_PER_USER" envDefault:"1000" unit:"deliveries" min:"0" doc:"Undelivered webhooks per user above which a growing share of the user's new jobs with a webhook is rejected. It applies only while other tenants have work on the node. 0 turns the check off. Webhooks for a receiver that is down count only against new jobs for such a receiver. Once they take a quarter of the store, the users who have most of them get 429 for such jobs."`
 	TenantLabels          bool   `env:"AQUIFER_METRICS_TENANT_LABELS" envDefault:"false" doc:"Adds per-tenant metrics, for at most 1,000 tenants."`
 }
 
@@ -281,7 +281,7 @@ func (p PacingConfig) Idle() time.Duration { return seconds(p.IdleTimeoutSeconds
 
 // ProxyConfig configures the direct attempts of POST /proxy.
 type ProxyConfig struct {
-	DirectSeconds int `section:"Proxy" env:"AQUIFER_PROXY_DIRECT_ATTEMPT_TIMEOUT_SECONDS" envDefault:"3" unit:"s" min:"1" max:"600" doc:"How long POST /proxy waits for a connection and response headers before it streams the job's events instead. A higher value relays slower responses directly, but clients wait longer on a target that hangs."`
+	DirectSeconds int `section:"Proxy" env:"AQUIFER_PROXY_DIRECT_ATTEMPT_TIMEOUT_SECONDS" envDefault:"3" unit:"s" min:"1" max:"600" doc:"How long POST /proxy waits for a connection and response headers before it streams the job's events instead. A higher value relays slower responses directly, but clients wait longer on a target that hangs. Give all regions the same value."`
 }
 
 // DirectTimeout returns how long a direct attempt waits for response headers.
@@ -295,7 +295,7 @@ type BreakerConfig struct {
 
 // InboundConfig configures the submission rate that the node advertises to clients.
 type InboundConfig struct {
-	Enabled      bool `section:"Inbound pacing" env:"AQUIFER_INBOUND_RPS_ENABLED" envDefault:"false" doc:"Advertises in X-Aqueduct-Rps how many jobs per second each client may submit. The rate is not enforced."`
+	Enabled      bool `section:"Inbound pacing" env:"AQUIFER_INBOUND_RPS_ENABLED" envDefault:"false" doc:"Advertises in X-Aqueduct-Rps how many jobs per second each client may submit. The rate is not enforced. It is the same for all clients, and falls when the store gets slow, or when the backlog would reach a limit within five minutes."`
 	BenchmarkRPS int  `env:"AQUIFER_INBOUND_BENCHMARK_RPS" envDefault:"400" unit:"jobs/s" min:"1" max:"1000000000" doc:"Submission rate that this machine is known to sustain. The advertised rate never exceeds ten times this value."`
 	StartPercent int  `env:"AQUIFER_INBOUND_START_PERCENT" hidden:"true" envDefault:"40" unit:"%" min:"1" max:"1000" doc:"Percentage of AQUIFER_INBOUND_BENCHMARK_RPS that is advertised at the start."`
 }

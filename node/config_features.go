@@ -16,12 +16,12 @@ import (
 // BrowserConfig lists the web pages that may use the node besides its own.
 type BrowserConfig struct {
 	AllowedOrigins []string `section:"Browsers" env:"AQUIFER_ALLOWED_ORIGINS" unit:"origins" doc:"Comma-separated origins, such as https://app.example.com, whose pages may send requests to the node; * allows all. See docs/operate/security.md."`
-	AllowedHosts   []string `env:"AQUIFER_ALLOWED_HOSTS" unit:"hosts" doc:"Comma-separated public DNS names under which browsers reach a node without tokens over plain HTTP; * allows all."`
+	AllowedHosts   []string `env:"AQUIFER_ALLOWED_HOSTS" unit:"hosts" doc:"Comma-separated public DNS names under which browsers reach a node without tokens over plain HTTP; * allows all. Addresses, names without a dot, and names under .localhost, .local, .internal, .flycast, .svc and .home.arpa are always allowed."`
 }
 
 // TLSConfig holds the certificate of the API port. Without one, the port serves plain HTTP.
 type TLSConfig struct {
-	CertFile string `section:"TLS" env:"AQUIFER_TLS_CERT_FILE" unit:"path" doc:"PEM file with the certificate chain of the API port, which then serves only HTTPS. The node notices a renewal within 10 s. See docs/operate/security.md."`
+	CertFile string `section:"TLS" env:"AQUIFER_TLS_CERT_FILE" unit:"path" doc:"PEM file with the certificate chain of the API port, which then serves only HTTPS. The node notices a renewal within 10 s. It keeps the previous certificate if the new one is invalid. Routes' own ports use it too, all with TLS 1.2 or later. An aquifer command that calls a node on its own machine does not verify it, unless AQUIFER_SERVER is an https URL and the command has this variable too. See docs/operate/security.md."`
 	KeyFile  string `env:"AQUIFER_TLS_KEY_FILE" unit:"path" doc:"PEM file with the certificate's private key."`
 }
 
@@ -29,7 +29,7 @@ func (c TLSConfig) enabled() bool { return c.CertFile != "" }
 
 // OutboundProxyConfig configures the HTTP proxy for requests to targets and webhook receivers.
 type OutboundProxyConfig struct {
-	Enabled bool   `section:"Outbound proxy" env:"AQUIFER_EGRESS_PROXY" envDefault:"false" doc:"Sends requests to targets and webhook receivers through HTTPS_PROXY and HTTP_PROXY. The egress guard then cannot check what a name resolves to. See docs/operate/security.md."`
+	Enabled bool   `section:"Outbound proxy" env:"AQUIFER_EGRESS_PROXY" envDefault:"false" doc:"Sends requests to targets and webhook receivers through HTTPS_PROXY and HTTP_PROXY. The egress guard then cannot check what a name resolves to. Connections to peers, other regions, Valkey and the trace collector stay direct. See docs/operate/security.md."`
 	HTTPS   string `env:"HTTPS_PROXY" default:"https_proxy" unit:"URL" secret:"url" doc:"Proxy for https URLs and WebSocket backends, as http://[user:password@]host[:port]."`
 	HTTP    string `env:"HTTP_PROXY" default:"http_proxy" unit:"URL" secret:"url" doc:"Proxy for http URLs."`
 	Exclude string `env:"NO_PROXY" default:"no_proxy" doc:"Comma-separated domains, addresses and CIDRs that the node reaches directly. Loopback addresses never use a proxy."`
@@ -50,7 +50,7 @@ func (c OutboundProxyConfig) selector() func(*url.URL) *url.URL {
 // SigningConfig configures the signatures of webhooks, drain batches and registry pings, and the rest of the L8 protocol.
 type SigningConfig struct {
 	WebhookSecrets   []string `section:"Webhook signatures and L8" env:"AQUIFER_WEBHOOK_SECRET" unit:"secrets" secret:"true" doc:"Standard Webhooks secret: whsec_ followed by 24 to 64 bytes in base64. During a rotation, a comma-separated list of secrets that all sign. See docs/guides/webhooks.md."`
-	L8PrivateKey     string   `env:"L8_PRIVATE_KEY" secret:"true" doc:"The node's Ed25519 private key of 64 bytes, in base64. It replaces the key file. See docs/guides/webhooks.md."`
+	L8PrivateKey     string   `env:"L8_PRIVATE_KEY" secret:"true" doc:"The node's Ed25519 private key of 64 bytes, in base64. It replaces the key file. To give all nodes one key, set it to the output of base64 -w0 .l8-key. See docs/guides/webhooks.md."`
 	L8KeyPath        string   `env:"L8_KEY_PATH" unit:"path" default:".l8-key in the working directory if it exists, else beside DB_PATH" doc:"File of the node's L8 key, which is created if it is missing. The trust files are in the directory l8-trust beside it."`
 	SchemaValidation bool     `env:"AQUIFER_L8_SCHEMA_VALIDATION" envDefault:"false" doc:"Responds with 422 to a job whose body does not match the JSON Schema that its target publishes. See docs/reference/pacing.md."`
 }
@@ -69,12 +69,12 @@ type ClusterConfig struct {
 	SelfID          string   `env:"AQUIFER_CLUSTER_SELF_ID" default:"AQUIFER_NODE_ID" doc:"This node's ID in the cluster: visible ASCII without commas or equals signs. The ID must stay with the node's disk, and two running nodes must never share one."`
 	SelfAddr        string   `env:"AQUIFER_CLUSTER_SELF_ADDR" unit:"URL" doc:"Base URL at which the other nodes reach this one, such as http://10.0.0.1:8080 but never http://0.0.0.0:8080. Required in a cluster."`
 	Members         []string `env:"AQUIFER_CLUSTER_MEMBERS" provider:"static" unit:"id=URL" doc:"static: comma-separated list of all nodes. It may include this node."`
-	MaxActiveUsers  int      `env:"AQUIFER_CLUSTER_MAX_ACTIVE_USERS" provider:"gossip or valkey" envDefault:"100" unit:"tenants" min:"1" max:"1000000000" doc:"This node's weight when tenants are distributed among the members. It is not a limit. With valkey, a node that owns this many users gets no new ones while other nodes have room, and a user keeps its owner until it has been idle for 5 minutes."`
+	MaxActiveUsers  int      `env:"AQUIFER_CLUSTER_MAX_ACTIVE_USERS" provider:"gossip or valkey" envDefault:"100" unit:"tenants" min:"1" max:"1000000000" doc:"This node's weight when tenants are distributed among the members. It is not a limit. With valkey, a node that owns this many users gets no new ones while other nodes have room, and a user keeps its owner until it has been idle for 5 minutes. Set it above a node's usual number, or Valkey checks every node for each new user."`
 	PruneTTLSeconds int      `env:"AQUIFER_CLUSTER_PRUNE_TTL_SECONDS" hidden:"true" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"How long an unreachable node is skipped, unless it responds again earlier. A lower value finds a recovered node sooner; with a higher value, fewer requests wait for a node that is still down."`
 	GossipBind      string   `env:"AQUIFER_CLUSTER_GOSSIP_BIND" provider:"gossip" envDefault:":7946" unit:"ip:port or :port" doc:"gossip: address on which this node listens for gossip, over UDP and TCP."`
 	GossipAdvertise string   `env:"AQUIFER_CLUSTER_GOSSIP_ADVERTISE" provider:"gossip" default:"host of AQUIFER_CLUSTER_SELF_ADDR" unit:"host:port" doc:"gossip: address at which the other nodes reach this node's gossip port."`
 	Join            []string `env:"AQUIFER_CLUSTER_JOIN" provider:"gossip" unit:"host:port" doc:"gossip: comma-separated seed nodes. A DNS name stands for all its addresses and is resolved again periodically. It must also resolve to the nodes that are not ready yet. One list can serve all regions. A node that reaches no seed for 10 s serves alone, and keeps trying."`
-	GossipKey       []string `env:"AQUIFER_CLUSTER_GOSSIP_KEY" provider:"gossip" unit:"base64" secret:"true" doc:"gossip: comma-separated keys of 16, 24 or 32 bytes. The first key encrypts, and any key decrypts. Without a key, gossip is not encrypted, and admits only loopback and AQUIFER_TRUSTED_NETWORKS. Nodes with and without a key do not see each other."`
+	GossipKey       []string `env:"AQUIFER_CLUSTER_GOSSIP_KEY" provider:"gossip" unit:"base64" secret:"true" doc:"gossip: comma-separated keys of 16, 24 or 32 bytes. The first key encrypts, and any key decrypts. Without a key, gossip is not encrypted, and admits only loopback and AQUIFER_TRUSTED_NETWORKS. Nodes with and without a key do not see each other. Restart all nodes together to add the first key, and rotate it like AQUIFER_PEER_SECRET."`
 	ValkeyURL       string   `env:"AQUIFER_CLUSTER_VALKEY_URL" provider:"valkey" default:"AQUIFER_VALKEY_URL" unit:"URL" secret:"url" doc:"valkey: URL of the Valkey that all members share."`
 	ValkeyPrefix    string   `env:"AQUIFER_CLUSTER_VALKEY_PREFIX" provider:"valkey" envDefault:"aqueduct:" doc:"valkey: prefix of the cluster's keys. Nodes with the same prefix form one cluster, so give each region its own."`
 	ValkeyTimeoutMS int      `env:"AQUIFER_CLUSTER_VALKEY_TIMEOUT_MS" hidden:"true" provider:"valkey" envDefault:"50" auto:"true" unit:"ms" min:"1" max:"10000" doc:"valkey: timeout of each command. auto is 50 ms plus three measured round trips. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
@@ -105,16 +105,16 @@ const (
 // FlyRegions is set.
 type RegionsConfig struct {
 	Self                string   `section:"Regions" env:"AQUIFER_REGION" default:"FLY_REGION" doc:"Name of this node's region. Gossip ignores the nodes of other regions."`
-	Provider            string   `env:"AQUIFER_REGION_PROVIDER" default:"static with AQUIFER_REGIONS, fly-dns with AQUIFER_FLY_REGIONS, else off" doc:"How the other regions are found: static, fly-dns or fly-machines. See docs/operate/regions.md."`
-	Static              []string `env:"AQUIFER_REGIONS" unit:"region=URL" doc:"static: comma-separated seeds of the regions. Repeat a name for several seeds. With a peer secret, the node learns each region's other members."`
+	Provider            string   `env:"AQUIFER_REGION_PROVIDER" default:"static with AQUIFER_REGIONS, fly-dns with AQUIFER_FLY_REGIONS, else off" doc:"How the other regions are found: static, fly-dns or fly-machines. fly-dns reads the AAAA records of REGION.APP.internal, and fly-machines asks the Machines API. Neither starts Machines. See docs/operate/regions.md."`
+	Static              []string `env:"AQUIFER_REGIONS" unit:"region=URL" doc:"static: comma-separated seeds of the regions. Repeat a name for several seeds. With a peer secret, the node learns each region's other members. Use https outside a private network. If the regions cannot reach each other's AQUIFER_CLUSTER_SELF_ADDR, list each node's other address, or the region's load balancer."`
 	FlyRegions          []string `env:"AQUIFER_FLY_REGIONS" unit:"regions" doc:"fly-dns and fly-machines: comma-separated regions to use. Empty means all regions of the app."`
-	PollSeconds         int      `env:"AQUIFER_FLY_POLL_INTERVAL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time between two rounds of discovery and latency checks, with any provider."`
+	PollSeconds         int      `env:"AQUIFER_FLY_POLL_INTERVAL_SECONDS" envDefault:"30" unit:"s" min:"1" max:"3600" doc:"Time between two rounds of discovery and latency checks, with any provider. With fly-machines and more than about 20 Machines, raise it to stay within the API's rate limit."`
 	MaxHops             int      `env:"AQUIFER_REDIRECT_MAX_HOPS" envDefault:"3" unit:"regions" min:"1" max:"16" doc:"How many other regions one request may try."`
-	GateCooldownSeconds int      `env:"AQUIFER_REDIRECT_GATE_COOLDOWN_SECONDS" envDefault:"500" unit:"s" min:"0" max:"86400" doc:"How long a target's requests are not redirected after no region could serve one; 0 turns this cooldown off."`
+	GateCooldownSeconds int      `env:"AQUIFER_REDIRECT_GATE_COOLDOWN_SECONDS" envDefault:"500" unit:"s" min:"0" max:"86400" doc:"How long a target's requests are not redirected after no region could serve one; 0 turns this cooldown off. Meanwhile, a request that needs a redirect gets 429, and aquifer regions shows a closed gate. The cooldown ends early when another region becomes live."`
 	RetryAfterSeconds   int      `env:"AQUIFER_REDIRECT_EXHAUSTED_RETRY_AFTER_SECONDS" envDefault:"900" unit:"s" min:"1" max:"86400" doc:"Retry-After of the 429 response that is sent when no region can serve a request."`
 	DNSServer           string   `env:"AQUIFER_DNS_SERVER" hidden:"true" default:"[fdaa::3]:53" unit:"host:port" doc:"fly-dns: the DNS server for the names of the regions. The port may be left out."`
 	FlyAPIURL           string   `env:"AQUIFER_FLY_API_URL" hidden:"true" default:"http://_api.internal:4280" unit:"URL" doc:"fly-machines: base URL of the Machines API."`
-	FlyAPIToken         string   `env:"FLY_API_TOKEN" secret:"true" doc:"fly-machines: a Fly.io token that may list the app's Machines."`
+	FlyAPIToken         string   `env:"FLY_API_TOKEN" secret:"true" doc:"fly-machines: a Fly.io token that may list the app's Machines. A deploy token can also modify the app."`
 	FlyApp              string   `env:"FLY_APP_NAME" hidden:"true" doc:"Name of the Fly.io app. Fly.io sets it."`
 	FlyProcessGroup     string   `env:"FLY_PROCESS_GROUP" hidden:"true" doc:"fly-machines: only Machines of this process group are nodes. Fly.io sets it."`
 	Failover            string   `env:"AQUIFER_REGION_FAILOVER" default:"off" unit:"off, jobs or all" doc:"With jobs, this region's jobs move to another region if this one is lost or cannot connect to their target. With all, jobs for private addresses move too. With either, the region shares its idempotency keys with the others. See docs/operate/regions.md."`
@@ -150,7 +150,7 @@ type ValkeyConfig struct {
 	CAFile  string `env:"AQUIFER_VALKEY_CA_FILE" unit:"path" doc:"PEM file with the CA certificates to trust instead of the system's. The node notices a change within 10 s."`
 	HashTag string `env:"AQUIFER_VALKEY_HASHTAG" doc:"Hash tag that keeps the cluster's keys in one slot of a Valkey Cluster. Leave it empty for any other Valkey."`
 
-	FleetName string `env:"AQUIFER_FLEET_NAME" unit:"name" doc:"Name under which all of the fleet's keys in Valkey stand, so that several fleets can use one Valkey. All nodes of all regions need the same name. Data under another name is not read. See docs/operate/replication.md."`
+	FleetName string `env:"AQUIFER_FLEET_NAME" unit:"name" doc:"Name under which all of the fleet's keys in Valkey stand, so that several fleets can use one Valkey. All nodes of all regions need the same name. Data under another name is not read. The name has up to 64 ASCII letters, digits, dots, hyphens and underscores. See docs/operate/replication.md."`
 }
 
 // target returns the Valkey at url, which need not be c.URL.
@@ -182,7 +182,7 @@ func (d DrainConfig) toValkey() bool { return d.Enabled && d.Sink == drain.SinkV
 type RemoteConfig struct {
 	IdempotencyEnabled bool   `section:"Shared idempotency store" env:"AQUIFER_REMOTE_IDEMPOTENCY_ENABLED" envDefault:"false" doc:"Deduplicates jobs across all nodes that share a Valkey. The node claims each idempotency key there before it stores the job."`
 	TimeoutMS          int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TIMEOUT_MS" envDefault:"25" auto:"true" unit:"ms" min:"1" max:"10000" doc:"How long a request waits for Valkey before the node retries, asks its peers or responds with 503. auto is 25 ms plus three measured round trips. A lower value delays requests less when Valkey is failing; a higher value tolerates a slow Valkey."`
-	IdempotencyPrefix  string `env:"AQUIFER_REMOTE_IDEMPOTENCY_PREFIX" envDefault:"aqueduct:idempotency:" doc:"Prefix of the idempotency keys in Valkey."`
+	IdempotencyPrefix  string `env:"AQUIFER_REMOTE_IDEMPOTENCY_PREFIX" envDefault:"aqueduct:idempotency:" doc:"Prefix of the idempotency keys in Valkey. The SHA-256 of user_id, a colon and idempotent_key follows it."`
 	TTLSeconds         int    `env:"AQUIFER_REMOTE_IDEMPOTENCY_TTL_SECONDS" envDefault:"7200" unit:"s" min:"1" max:"31536000" doc:"How long Valkey keeps the key and the result of a finished job. An unfinished job keeps its key."`
 	ResultEnabled      bool   `env:"AQUIFER_REMOTE_RESULT_ENABLED" envDefault:"false" doc:"Stores job results in Valkey, so that any node can serve them at GET /results."`
 	ResultPrefix       string `env:"AQUIFER_REMOTE_RESULT_PREFIX" envDefault:"aqueduct:result:" doc:"Prefix of the result keys in Valkey."`
@@ -197,7 +197,7 @@ func (r RemoteConfig) TTL() time.Duration { return seconds(r.TTLSeconds) }
 
 // RegistryConfig configures the heartbeats that the node sends to a control plane.
 type RegistryConfig struct {
-	URL             string `section:"Registry" env:"AQUIFER_REGISTRY_URL" unit:"URL" secret:"url" doc:"URL of a control plane, such as Canalis, to which the node sends heartbeats; off when empty. See docs/operate/control-plane.md."`
+	URL             string `section:"Registry" env:"AQUIFER_REGISTRY_URL" unit:"URL" secret:"url" doc:"URL of a control plane, such as Canalis, to which the node sends heartbeats; off when empty. With AQUIFER_EGRESS=public, list a private control plane in AQUIFER_EGRESS_ALLOW, which lets jobs call it too. See docs/operate/control-plane.md."`
 	IntervalSeconds int    `env:"AQUIFER_REGISTRY_INTERVAL_SECONDS" envDefault:"15" unit:"s" min:"1" max:"3600" doc:"Longest time between two heartbeats. With a higher value, a dead node appears alive longer. Canalis drops a node after 45 s without a heartbeat."`
 	ReservedFor     string `env:"AQUIFER_REGISTRY_RESERVED_FOR" doc:"User ID for which the control plane should reserve this node. The node itself accepts jobs of any user."`
 	Role            string `env:"AQUIFER_REGISTRY_ROLE" unit:"http or ws" doc:"The only kind of traffic that the control plane should send to this node. Empty means both kinds."`
@@ -253,7 +253,7 @@ type AdaptersConfig struct {
 
 // TracingConfig configures OpenTelemetry traces. Tracing is off unless Endpoint or TracesEndpoint is set.
 type TracingConfig struct {
-	Endpoint           string `section:"Tracing" env:"OTEL_EXPORTER_OTLP_ENDPOINT" unit:"URL" secret:"url" doc:"Base URL of an OTLP/HTTP collector, to which the node appends /v1/traces. Tracing is off unless an endpoint is set. See docs/operate/monitoring.md."`
+	Endpoint           string `section:"Tracing" env:"OTEL_EXPORTER_OTLP_ENDPOINT" unit:"URL" secret:"url" doc:"Base URL of an OTLP/HTTP collector, to which the node appends /v1/traces. Tracing is off unless an endpoint is set. The only protocol is http/protobuf, without compression or client certificates. See docs/operate/monitoring.md."`
 	TracesEndpoint     string `env:"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT" unit:"URL" secret:"url" doc:"Complete URL for traces. It replaces OTEL_EXPORTER_OTLP_ENDPOINT."`
 	Headers            string `env:"OTEL_EXPORTER_OTLP_HEADERS" unit:"key=value pairs" secret:"true" doc:"Comma-separated headers for the collector, with percent-encoded values."`
 	TracesHeaders      string `env:"OTEL_EXPORTER_OTLP_TRACES_HEADERS" unit:"key=value pairs" secret:"true" doc:"Replaces OTEL_EXPORTER_OTLP_HEADERS."`
@@ -272,10 +272,10 @@ type TracingConfig struct {
 
 // ReplicationConfig configures the second copies of jobs.
 type ReplicationConfig struct {
-	Mode            string   `section:"Replication" env:"AQUIFER_REPLICATION" envDefault:"auto" oneof:"auto,off,valkey" doc:"Where the node keeps a second copy of each job, so that the job outlives its disk. auto uses another member, in a cluster with AQUIFER_PEER_SECRET. valkey uses AQUIFER_VALKEY_URL. See docs/operate/replication.md."`
+	Mode            string   `section:"Replication" env:"AQUIFER_REPLICATION" envDefault:"auto" oneof:"auto,off,valkey" doc:"Where the node keeps a second copy of each job, so that the job outlives its disk. auto uses another member, in a cluster with AQUIFER_PEER_SECRET. valkey uses AQUIFER_VALKEY_URL. auto keeps no copies in drain mode, under a control plane that places users, or with a store of your own. A member with off can stay in a cluster whose other nodes replicate. See docs/operate/replication.md."`
 	Keys            []string `env:"AQUIFER_REPLICATION_KEYS" unit:"secrets" secret:"true" doc:"Comma-separated random secrets of at least 32 characters. The first encrypts the copies and the WebSocket transcripts in Valkey, and any decrypts. Replication to Valkey requires one."`
 	WaitReplicas    int      `env:"AQUIFER_REPLICATION_WAIT_REPLICAS" envDefault:"0" unit:"replicas" min:"0" max:"16" doc:"How many of Valkey's own replicas must have a job before it counts as replicated."`
-	Group           string   `env:"AQUIFER_REPLICATION_GROUP" envDefault:"default" doc:"Name of the group of nodes that take over each other's jobs. Separate clusters of one fleet need different groups. With regions, the region's name is appended."`
+	Group           string   `env:"AQUIFER_REPLICATION_GROUP" envDefault:"default" doc:"Name of the group of nodes that take over each other's jobs. Separate clusters of one fleet need different groups. With regions, the region's name is appended. So give all regions of a fleet the same value."`
 	TakeoverSeconds int      `env:"AQUIFER_TAKEOVER_SECONDS" envDefault:"60" unit:"s" min:"1" max:"86400" doc:"How long a node must have reached no peer, nor Valkey, before other nodes take over its jobs. A lower value resumes them sooner, but runs jobs twice after a shorter network fault."`
 }
 

@@ -14,18 +14,18 @@ import (
 // AuthConfig holds the tokens that clients must send. Without any token or file, the node serves only loopback and
 // TrustedNetworks.
 type AuthConfig struct {
-	APITokens   []string `section:"Authentication" env:"AQUIFER_API_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that allow a client to submit and read the jobs of any user. If any token or token file is set, the API requires a token, except at a few endpoints such as /ready. See docs/operate/security.md."`
+	APITokens   []string `section:"Authentication" env:"AQUIFER_API_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that allow a client to submit and read the jobs of any user. If any token or token file is set, the API requires a token, except at a few endpoints such as /ready. A token may have only one role. A cluster with tokens needs AQUIFER_PEER_SECRET. See docs/operate/security.md."`
 	AdminTokens []string `env:"AQUIFER_ADMIN_TOKENS" unit:"tokens" secret:"true" doc:"Comma-separated tokens that also allow an operator's actions, such as pausing a target and listing the jobs of all users."`
 	// UserTokens has entries of the form user=token.
 	UserTokens []string `env:"AQUIFER_USER_TOKENS" unit:"user=token" secret:"true" doc:"Comma-separated tokens that each reach only the jobs and sessions of one user, such as ada=TOKEN,bob=TOKEN."`
 
-	APITokensFile   string `env:"AQUIFER_API_TOKENS_FILE" unit:"path" doc:"File with further API tokens, one on each line. SIGHUP reloads it."`
+	APITokensFile   string `env:"AQUIFER_API_TOKENS_FILE" unit:"path" doc:"File with further API tokens, one on each line. SIGHUP reloads it. If a token file is then invalid, missing or blank, the node keeps all its previous tokens. So leave a comment in a file whose last token you delete."`
 	AdminTokensFile string `env:"AQUIFER_ADMIN_TOKENS_FILE" unit:"path" doc:"File with further admin tokens, one on each line. SIGHUP reloads it."`
 	UserTokensFile  string `env:"AQUIFER_USER_TOKENS_FILE" unit:"path" doc:"File with further user tokens, one user=token on each line. SIGHUP reloads it."`
 
 	// TrustedNetworks lists CIDRs, addresses and the words "private" and "loopback". It also applies to Node.Handler, by the
 	// request's RemoteAddr.
-	TrustedNetworks []string `env:"AQUIFER_TRUSTED_NETWORKS" unit:"CIDRs" doc:"Comma-separated CIDRs, addresses and the words private and loopback. Without tokens, the API serves only loopback and these networks. With tokens, they open only /metrics and the names in /health. Gossip without a key admits only them and loopback."`
+	TrustedNetworks []string `env:"AQUIFER_TRUSTED_NETWORKS" unit:"CIDRs" doc:"Comma-separated CIDRs, addresses and the words private and loopback. Without tokens, the API serves only loopback and these networks. With tokens, they open only /metrics and the names in /health. Gossip without a key admits only them and loopback. private is 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 and fc00::/7, so Tailscale also needs 100.64.0.0/10. Nodes that sign with the peer secret need no entry. A node without tokens does not start without the list if its peers or its control plane are on other machines, or if its store has had tokens."`
 }
 
 // enabled reports whether the node requires tokens. A file counts even while it lists none, so that no reload opens the node.

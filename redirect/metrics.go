@@ -27,7 +27,8 @@ func newMetrics(r prometheus.Registerer) metrics {
 	m := metrics{
 		redirects: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "aquifer_redirects_total",
-			Help: "Requests that were to be served by another region, by result.",
+			Help: "Requests that were to be served by another region, by result. unknown counts the 504s after a region went silent. " +
+				"exhausted, gate_closed and no_region count the 429s.",
 		}, []string{"result"}),
 		hops: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "aquifer_redirect_hops_total",
@@ -35,7 +36,8 @@ func newMetrics(r prometheus.Registerer) metrics {
 		}, []string{"region", "peer_region", "phase", "outcome"}),
 		up: auto.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "aquifer_region_up",
-			Help: "1 if another region is live, 0 if it is down or asleep.",
+			Help: "1 if another region is live, 0 if it is down or asleep. On Fly.io, query the label peer_region of all metrics, because " +
+				"its scraper overwrites region.",
 		}, []string{"region", "peer_region"}),
 		latency: auto.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "aquifer_region_latency_seconds",

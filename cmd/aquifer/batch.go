@@ -196,5 +196,10 @@ func (*batchCommand) examples() string {
 The API key and the base URL come from the SDKs' variables, such as OPENAI_API_KEY. After Ctrl-C, a
 crash or an edit of the input, the same command sends only the lines that have no successful result.
 The exit code is 3 if a line failed.
+
+The name of the output chooses its format: .csv, .xlsx, .jsonl or .json. A CSV input gives only CSV or
+.xlsx. The output is always UTF-8. In a prompt, {{text}} is a literal {text}, and a row with no text for
+the prompt is not sent. A field of --schema that the input already has gets the prefix answer_. With
+--server, Ctrl-C cancels the remaining lines, and keeps the results.
 `
 }

@@ -99,6 +99,7 @@ attention, and makes the exit code 1. A notice describes a state that may be int
 OVERLOAD names a route whose requests wait long, give up or are rejected. It is no fault.
 DOWN names a target or a webhook receiver whose work waits for it, with the sum over all nodes.
 JOBS counts unfinished jobs and pending webhooks. For a node that is down, it is the last known number.
+Pause a route before you stop its backends on purpose, and it is no fault.
 
 Try next: aquifer status
 `

@@ -20,7 +20,7 @@ type submitCommand struct {
 	From string `arg:"" optional:"" name:"-" help:"Read the job as JSON, as POST /jobs takes it, from standard input."`
 
 	File     nonEmpty `help:"Submit the jobs in this file, which has one JSON job on each line, or is a JSON array, also gzipped or in UTF-16; - is standard input." placeholder:"PATH"`
-	FromLine int      `help:"Skip the lines of --file before this one. Use it to continue if the idempotency keys have expired." placeholder:"N"`
+	FromLine int      `help:"Skip the lines of --file before this one. Pass the line of the last progress message if the idempotency keys have expired since, or a node is down." placeholder:"N"`
 
 	Job  jobFlags `embed:"" group:"The job:"`
 	Sync bool     `help:"Wait until the job is on disk, whatever the node's own setting is."`
@@ -252,7 +252,8 @@ request.
 run again after an interruption: jobs that the node still has are not submitted twice. --user,
 --order-key, --group and --after apply to the jobs without their own, and --header to all. After an
 invalid line, the later lines with its order key or after its group are left out, through all stages.
-Correct the line, and submit the file again. --wait prints the jobs as they finish.
+Correct the line, and submit the file again. --wait prints the jobs as they finish. The command gives up
+after 10 minutes of 503. With --file -, it submits the lines of a pipe as they arrive.
 
 Try next: aquifer job watch ID, aquifer job get ID
 `

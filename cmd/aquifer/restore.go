@@ -96,6 +96,9 @@ func (*restoreCommand) examples() string {
 Run it as the node's user, while the node is stopped. It verifies the whole backup first, and replaces no
 file. Each line of the output is work that may run again: a job ID, "job" or "webhook", and the user.
 
+It refuses a damaged file, and a directory whose .l8-key differs from the backup's. The path must not
+exist, so it cannot be a mount point. The store is of the same kind as the one that was backed up.
+
 Try next: aquifer --db /data/aquifer.db
 `
 }

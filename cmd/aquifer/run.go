@@ -77,6 +77,11 @@ already set becomes the target. Your commands share one node, which ends after t
 the command's. If a signal ends it, the code is 128 plus the signal's number, and if there is no such
 command, 127.
 
+When the command exits, its calls are cancelled, unless you have passed --resume. A nested aquifer run
+needs another name for --resume. Commands that share a node also share limits such as --rps, and the
+later value wins. The node ignores the AQUIFER_ settings. For each route in --config, the command gets a
+variable with its base URL, such as LLM_BASE_URL for the route llm.
+
 Try next: aquifer runs list
 `
 }

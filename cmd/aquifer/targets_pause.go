@@ -120,7 +120,7 @@ func printWarnings(p *process, list client.TargetList, kinds ...string) {
 
 // pauseCommand stops dispatch to a host or a backend.
 type pauseCommand struct {
-	Wait  bool `help:"Wait until its requests in flight have finished."`
+	Wait  bool `help:"Wait until its requests in flight have finished, and up to five minutes for the answers on recorded WebSockets."`
 	Local bool `xor:"scope" help:"Ignore other regions that use the same address."`
 	pauseFlags
 }

@@ -32,7 +32,9 @@ type NeedGauge struct {
 
 // NewNeedGauge returns the gauge. backlog returns the number of a target's unfinished jobs.
 func NewNeedGauge(pools *Registry, policy *targets.Policy, backlog func(target string) int) *NeedGauge {
-	const help = "Backends to run for this node's work, at a pool or a target with hold_while_down. Sum it over the nodes, and round up."
+	const help = "Backends to run for this node's work, at a pool or a target with hold_while_down. Sum it over the nodes, and round up. " +
+		"It includes the calls that spill for lack of capacity. From zero, it asks for one backend until it has measured that one's speed. " +
+		"In a cluster, set the route's max_concurrent to a number, because with auto the sum is too high under load."
 	return &NeedGauge{
 		pools: pools, policy: policy, backlog: backlog, needs: make(map[string]*need),
 		desc: prometheus.NewDesc("aquifer_backends_needed", help, []string{"target"}, nil),

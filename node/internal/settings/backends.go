@@ -35,8 +35,8 @@ type backendBlock struct {
 // backendKeys are the keys of backendBlock, in the order in which error messages list them.
 var backendKeys = []key{
 	{"url", routeURLRule, "", nil, "",
-		"The base URL, or `unix:/path`. With the prefix `dns+`, each address of its host is a backend. The node replaces `{region}` with " +
-			"the name of its region."},
+		"The base URL, or `unix:/path`. With the prefix `dns+`, each address of its host is a backend, but a server's IPv4 and IPv6 " +
+			"addresses count as one. The node replaces `{region}` with the name of its region."},
 	{"name", backendNameRule, "", nil, "the URL",
 		"Names the backend in the API and in logs. If two backends have the same URL, the default name ends in `#` and the name of the API " +
 			"key's variable or file."},
@@ -48,7 +48,9 @@ var backendKeys = []key{
 	{"models", modelsRule, "", nil, "what the backend lists",
 		"The models that the backend serves. A block maps the name that clients use to the backend's name."},
 	{"spill_after", spillAfterRule, "s", normalizeFloat, "",
-		"How long a call waits for the other backends before it goes to this one. At least one backend must not have it."},
+		"How long a call waits for the other backends before it goes to this one. A call goes there at once after two attempts at the " +
+			"others, or if they lack its endpoint or its stored conversation. Another region does not count as expensive for a call of low " +
+			"priority. At least one backend must not have this setting."},
 	{"max_concurrent", maxConcurrentRule, "", normalizeWhole, "the route's",
 		"Requests in flight. If the route sets none either, your own servers have `auto`, and paid APIs have no limit. A backend counts as " +
 			"a paid API if it has `spill_after`, or if it has an API key and the node does not recognize it as an inference server such as vLLM " +

@@ -56,17 +56,23 @@ var routeKeys = []key{
 			"with the same, the backend gets `/v1` only once. With `unix:/path`, the node speaks plain HTTP to a socket that it may write to, " +
 			"and sends `Host: localhost` under `/via/`. In a cluster, that backend must run beside every node. Only a route can name a socket."},
 	{"urls", routeURLsRule, "", nil, "",
-		"Instead of `url`: the base URLs of equal servers. It is short for `backends` whose entries have only a `url`."},
+		"Instead of `url`: the base URLs of equal servers. It is short for `backends` whose entries have only a `url`. With either, the " +
+			"route's `max_concurrent` applies to each backend, and its other limits to all together."},
 	{"backends", backendsRule, "", nil, "", "Instead of `url`: backends that differ, each with its [own settings](#backends)."},
-	{"pool", job.PoolIDRule, "", nil, "", "Instead of `url`: the ID of a pool whose members register themselves."},
+	{"pool", job.PoolIDRule, "", nil, "",
+		"Instead of `url`: the ID of a pool whose members register themselves. The pool's jobs and all its routes share one set of limits, " +
+			"which you may write here or under `pools`."},
 	{"max_wait", maxWaitRule, "s", normalizeWhole, "`300`", "How long a call may wait to start."},
 	{"max_body", maxBodyRule, "bytes", normalizeWhole, "`32MB`",
 		"The largest request body. `AQUIFER_MAX_BODY_BYTES` replaces the default if it is above 32 MB or below 1 MB. If you set neither, " +
 			"some uploads have no limit; see docs/reference/routes.md."},
 	{"resume_for", resumeForRule, "s", normalizeWhole, "`0`",
-		"How long a call keeps running after its client has hung up, so that the client can return for the response."},
+		"How long a call keeps running after its client has hung up, so that the client can return for the response. An SDK's retry, which " +
+			"has `X-Stainless-Retry-Count`, joins an identical call whose client has left."},
 	{"batches", batchesRule, "", normalizeWord, "`provider`",
-		"With `local`, the node serves OpenAI's Files and Batch API itself, instead of passing those requests on."},
+		"With `local`, the node serves OpenAI's Files and Batch API itself, instead of passing those requests on. The SDK's base URL must " +
+			"end in the route's name, `/openai`, `/api` or a version such as `/v1`. Appending `/_aquifer` to it selects the node's Batch API on " +
+			"any route."},
 	{"isolate_users", boolRule, "", normalizeBool, "on for user tokens, if the route has API keys",
 		"Lets each user call models, but reach only that user's files and other stored objects. `true` also covers API tokens, every path, " +
 			"and objects without an owner. `false` shares the account. See docs/operate/security.md#isolate-users."},

@@ -21,7 +21,9 @@ var userKeys = []key{
 	{"tpm", costPerMinuteRule, "", normalizeFloat, "",
 		"The user's input and output tokens a minute, including cached ones. Further calls wait. It is a total for a cluster."},
 	{"tokens_per_day", tokensPerDayRule, "", normalizeWhole, "",
-		"The user's tokens in a UTC day, after which the node rejects the user's calls. It is a total for all regions."},
+		"The user's input and output tokens in a UTC day, including cached ones. It is a total for all regions. A call reserves an estimate " +
+			"until it ends. Once the tokens are spent, calls get 429, or 402 in Codex and opencode. Queued calls then wait for midnight, and " +
+			"the node closes the user's WebSockets."},
 }
 
 const (

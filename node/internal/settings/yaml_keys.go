@@ -79,7 +79,8 @@ var (
 		{"rps", rpsRule, "requests/s", normalizeFloat, "`2`", "Requests a second. A rate such as `500/min` works too, and so does `unlimited`."},
 		{"max_concurrent", maxConcurrentRule, "", normalizeWhole, "`1`",
 			"Requests in flight. With `auto`, the node finds the limit itself, and `auto up to N` caps what it finds. `auto` is the default for " +
-				"your own servers under `urls` or `backends`, and for the plain calls of a route with `listen`, one private `url` and no `rps`."},
+				"your own servers under `urls` or `backends`, and for the plain calls of a route with `listen`, one private `url` and no `rps`. " +
+				"Under `pools`, a number limits the whole pool, and `auto` finds a limit for each member."},
 		{"timeout", timeoutRule, "s", normalizeWhole, "`AQUIFER_ATTEMPT_TIMEOUT_SECONDS`",
 			"The time limit of one attempt; 0 means none. A job's `timeout_ms` wins. A route's default is 10 minutes, unless the variable is " +
 				"longer or 0."},
@@ -104,18 +105,23 @@ var (
 		{"hold_while_down", timeoutRule, "s", normalizeWhole, "an hour for jobs and webhooks",
 			"How long work waits for a host that is down, instead of failing; 0 turns the wait off. If it is not set, a call whose client is " +
 				"waiting fails much sooner, or after 30 s at a route with `listen`. If it is set, such a call waits too. Webhooks inherit only the " +
-				"value 0, so write their time under `webhooks`."},
+				"value 0, so write their time under `webhooks`. On a route, the time comes on top of `max_wait`, and also covers a server that is " +
+				"starting. That is one whose 503 has `Retry-After` and says \"loading\", \"starting\", \"initializing\" or \"warming up\", or is " +
+				"llama.cpp's `Loading model`."},
 		{"rpm", rpmRule, "", normalizeFloat, "", "Requests a minute, instead of `rps`."},
 		{"tpm", costPerMinuteRule, "", normalizeFloat, "", "Tokens a minute. It is short for `cost_per_minute` with `cost: llm_tokens`. Not for webhooks."},
 	}
 	jobKeys = []key{
 		{"max_retries", maxRetriesRule, "", normalizeWhole, "see docs/guides/retries.md",
-			"The retries of jobs that set none. With -1, a job is retried until its deadline. Webhooks take the value only from `webhooks`. Not " +
-				"for routes."},
+			"The retries of jobs that set none. With -1, a job is retried until its deadline. With 4 or more, an attempt that is throttled or " +
+				"finds no server uses no retry. Webhooks take the value only from `webhooks`. It does not apply to the calls of a route, the lines " +
+				"of a batch or `POST /proxy`."},
 		{"require_2xx", boolRule, "", normalizeBool, "",
 			"`true` retries a job until it gets a 2xx. `false` completes it with a 404 or a redirect. If it is not set, those responses fail a " +
-				"write and complete a read. Not for routes or webhooks."},
-		{"max_concurrent_per_tenant", perTenantRule, "", normalizeWhole, "", "The jobs of one tenant that may be in flight. Not for routes or webhooks."},
+				"write and complete a read. It applies to the same jobs as `max_retries`, and not to webhooks."},
+		{"max_concurrent_per_tenant", perTenantRule, "", normalizeWhole, "",
+			"The jobs of one tenant that may be in flight. With 1, each user's jobs start in order, but only an order key keeps that order " +
+				"through retries. It applies to the same jobs as `max_retries`, and not to webhooks."},
 	}
 	blockKeys = slices.Concat(limitKeys, jobKeys)
 	allKeys   = slices.Concat(routeKeys, blockKeys)

@@ -75,7 +75,8 @@ func (r *renderer) endpoints(tag string) (list []endpoint) {
 
 // endpoints returns the path's operations. A path with a summary of its own treats all methods alike, and is shown once.
 func (p pathItem) endpoints(path string) (list []endpoint) {
-	for _, m := range ordered[*operation]{{"POST", p.Post}, {"GET", p.Get}, {"PUT", p.Put}, {"PATCH", p.Patch}, {"DELETE", p.Delete}} {
+	methods := ordered[*operation]{{"POST", p.Post}, {"GET", p.Get}, {"PUT", p.Put}, {"PATCH", p.Patch}, {"DELETE", p.Delete}}
+	for _, m := range methods {
 		if m.value == nil {
 			continue
 		}

@@ -106,7 +106,7 @@ components:
         warnings: {type: array, items: {type: string}, description: Likely mistakes in the submission.}
         schema_route: {type: string, description: The target's route whose schema the body does not match.}
         schema_hash: {type: string, description: Identifies that schema.}
-        schema_errors: {type: array, items: {type: string}, description: How the body violates it.}
+        schema_errors: {type: array, items: {type: string}, description: How the body violates it. It lists up to 20 violations.}
         job_id: {$ref: "#/components/schemas/JobID", description: "The job, as when a cancellation comes too late."}
         status: {$ref: "#/components/schemas/JobStatus", description: That job's status.}
         reason: {type: string, description: "Why the job or the direct attempt failed."}

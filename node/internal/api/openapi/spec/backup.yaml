@@ -5,7 +5,9 @@ paths:
       operationId: getBackup
       tags: [node]
       summary: Download a backup of this node
-      description: A backup holds credentials, so a node without `AQUIFER_ADMIN_TOKENS` responds with 403.
+      description: >-
+        A backup holds credentials, so a node without `AQUIFER_ADMIN_TOKENS` responds with 403. A shutdown aborts the backup, and so does a client
+        that stalls for a minute.
       security: [{bearerToken: [admin]}, {headerToken: [admin]}]
       responses:
         "200":

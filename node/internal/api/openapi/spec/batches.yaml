@@ -177,7 +177,7 @@ components:
           properties:
             total: {type: integer}
             completed: {type: integer, description: The lines that got a 2xx response.}
-            failed: {type: integer}
+            failed: {type: integer, description: "`GET /jobs?key_prefix=BATCH_ID/&unsuccessful=true` lists their jobs."}
         usage:
           type: object
           required: [input_tokens, output_tokens, total_tokens]
@@ -219,7 +219,7 @@ components:
           type: [object, "null"]
           required: [code, message]
           properties:
-            code: {type: string}
+            code: {type: string, description: An unfinished line of a batch that was cancelled or has expired gets `batch_cancelled` or `batch_expired`.}
             message: {type: string}
     FileBatchDeletion:
       type: object

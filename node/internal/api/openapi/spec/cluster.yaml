@@ -5,7 +5,10 @@ paths:
       operationId: getOwner
       tags: [node]
       summary: Find the cluster node that owns a user
-      description: All jobs of one `user_id` have one owner, whatever API keys they carry. A forwarded response names it in `X-Aquifer-Cluster-Owner`.
+      description: >-
+        All jobs of one `user_id` have one owner, whatever API keys they carry. A forwarded response names it in `X-Aquifer-Cluster-Owner`. A
+        client can send the ID in `X-Aquifer-Prefer-Node`, which asks a load balancer for that node. The Go, Python and TypeScript clients do so
+        for a minute or until an error, except in a browser.
       parameters:
         - {name: user_id, in: query, required: true, schema: {type: string, minLength: 1}}
       responses:
@@ -143,7 +146,9 @@ paths:
       operationId: adoptHeldJobs
       tags: [node]
       summary: Run the held jobs of the store's former node
-      description: Covers only this node. It skips the jobs that a peer or Valkey has.
+      description: >-
+        Covers only this node. It skips the jobs that a peer or Valkey has. A job that has finished since the snapshot runs again, unless a peer
+        has its result. The node must reach the original's holder, or Valkey.
       security:
         - bearerToken: [admin]
         - headerToken: [admin]
@@ -232,8 +237,15 @@ components:
       type: object
       required: [state, encrypted, jobs_without_copy, jobs_to_adopt, unreadable_copies]
       properties:
-        state: {type: string, enum: [ok, unavailable, no_holder, full, replicas_behind, evicting, unverified, superseded], description: New jobs get a copy only while it is ok.}
-        encrypted: {type: boolean}
+        state:
+          type: string
+          enum: [ok, unavailable, no_holder, full, replicas_behind, evicting, unverified, superseded]
+          description: >-
+            New jobs get a copy only while it is ok. With `no_holder`, no other member can hold copies. With `unavailable` or `full`, the holder or
+            Valkey does not respond, or has no room. With `replicas_behind`, too few of Valkey's replicas confirm a write within a second. With
+            `evicting`, Valkey's `maxmemory-policy` is not `noeviction`, and with `unverified`, the node may not run `INFO`. With `superseded`,
+            another process has this node's ID.
+        encrypted: {type: boolean, description: The node encrypts its copies in Valkey.}
         jobs_without_copy: {type: integer, description: Unfinished jobs and pending webhooks that exist only on this node's disk.}
         jobs_to_adopt: {type: integer, description: Copies that this node has yet to restore.}
         unreadable_copies: {type: integer, description: Copies that this node cannot decrypt or decode.}

@@ -5,11 +5,17 @@ paths:
       operationId: streamJob
       tags: [jobs]
       summary: Stream a job's events
+      description: >-
+        Event IDs grow, may skip numbers, and survive a restart. `Last-Event-ID: 0` asks for all events. An idle stream gets the comment `:
+        keepalive` every 15 s. The node disconnects a client that takes more than 10 s to read 64 KiB.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
         - name: observe
           in: query
-          description: Leaves the job's webhook alone. Otherwise the node skips it if this stream delivers the result. An admin token always observes.
+          description: >-
+            Leaves the job's webhook alone. Otherwise the node skips it if this stream delivers the result. An admin token always observes. Without
+            it, the node still sends the webhook if it cannot write the result to the stream within 2 s, or if the job is cancelled or reaches its
+            deadline in the queue.
           schema: {type: boolean}
         - {name: Last-Event-ID, in: header, description: Resumes the stream after this event., schema: {type: string}}
       responses:
@@ -28,7 +34,13 @@ paths:
       operationId: getJobResponse
       tags: [jobs]
       summary: Read the target's response as it arrives
-      description: The response of a route call requires the call's API key header and other credentials, or an admin token.
+      description: >-
+        The response of a route call requires the call's API key header and other credentials, or an admin token. If `Authorization` must carry the
+        node's token, send the call's own value in `X-Aqueduct-Api-Key`. The request waits if the response has not begun. A response that is larger
+        than a stored result stays in a temporary file, which a restart deletes. A 403 means that the request lacks a credential of the original
+        call. A 409 means that the job has been retried since `attempt`, or was submitted without `stream_response`. A 410 means that the node no
+        longer has those bytes, and a 416 that the body is shorter than `offset`. After a 503, or a 502 with `Retry-After`, ask again. The node
+        drops the same headers as at `/proxy`.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
         - {name: offset, in: query, description: The first byte of the decoded body to send., schema: {type: integer, format: int64, minimum: 0}}

@@ -19,7 +19,10 @@ paths:
       operationId: getFleetHealth
       tags: [node]
       summary: Get what is wrong in any region or node
-      description: The node asks the other nodes, and responds within 4 seconds. It needs neither regions nor a cluster.
+      description: >-
+        The node asks the other nodes, and responds within 4 seconds. It needs neither regions nor a cluster. It names ten hosts that are down, and
+        ten notices of each kind. A target without work never counts as down. A lost node is reported for 24 hours, unless
+        `AQUIFER_CLUSTER_MEMBERS` lists it.
       parameters:
         - name: scope
           in: query
@@ -97,7 +100,11 @@ components:
       required: [name, state, nodes]
       properties:
         name: {type: string, description: Empty without regions.}
-        state: {type: string, description: "`live`, `drained`, `asleep`, `lost` or `unknown`."}
+        state:
+          type: string
+          description: >-
+            `live`, `drained`, `asleep`, `lost` or `unknown`. A region is `asleep` if its nodes were shut down, which is a fault only if they left
+            jobs. It is `lost` if they have crashed or cannot be reached.
         nodes: {type: array, items: {$ref: "#/components/schemas/FleetHealthNode"}}
     FleetHealthNode:
       type: object

@@ -25,8 +25,9 @@ paths:
       tags: [jobs]
       summary: Cancel a group and the jobs after it
       description: >-
-        It cancels the jobs after the group, through all later stages, and then the members.
-        For an hour, a new job that names the group is accepted and cancelled at once. It is safe to repeat.
+        It cancels the jobs after the group, through all later stages, and then the members. For an hour, a new job that names the group is
+        accepted and cancelled at once. It is safe to repeat. Within that hour, the rerun of a member is cancelled too. A user can cancel 10,000
+        groups in an hour through each node, and then gets 429.
       parameters:
         - {$ref: "#/components/parameters/GroupName"}
         - {$ref: "#/components/parameters/GroupUser"}
@@ -115,7 +116,9 @@ components:
         failed: {type: integer}
         missing:
           type: integer
-          description: The members that were deleted or lost while the job waited. They count as failed, and `jobs` lacks them.
+          description: >-
+            The members that have expired, or were deleted or lost, since the job or its original was accepted. They count as failed, and `jobs`
+            lacks them.
         skipped:
           type: array
           description: The nodes and regions that did not respond, and were not known to have members.

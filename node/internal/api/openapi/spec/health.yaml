@@ -185,13 +185,13 @@ components:
       properties:
         enabled: {type: boolean}
         memory_mb: {type: integer, format: int64}
-        memory_reserved_mb: {type: integer, format: int64}
+        memory_reserved_mb: {type: integer, format: int64, description: The memory that is reserved for request bodies. Admission adds it to `memory_mb`.}
         memory_limit_mb: {type: integer, format: int64}
-        db_bytes: {type: integer, format: int64}
+        db_bytes: {type: integer, format: int64, description: "The store's size, without the jobs that are beyond their minimum retention."}
         db_max_bytes: {type: integer, format: int64}
         max_body_bytes: {type: integer, format: int64}
         retry_after_seconds: {type: integer, format: int64}
-        sync_lag_ms: {type: integer, format: int64}
+        sync_lag_ms: {type: integer, format: int64, description: How long an accepted job has been waiting to be synced.}
     QueueHealth:
       type: object
       required: [active, backlog, admission_pressure]
@@ -204,23 +204,28 @@ components:
       description: The rate of submissions that the node advises.
       properties:
         advertised_rps: {type: number, format: double, description: For all clients together.}
-        per_caller_rps: {type: number, format: double}
-        active_callers: {type: integer}
-        inserts_per_sec: {type: number, format: double}
-        p95_insert_ms: {type: number, format: double}
-        baseline_insert_ms: {type: number, format: double}
+        per_caller_rps: {type: number, format: double, description: The advised rate for each client.}
+        active_callers: {type: integer, description: The users of the last few seconds.}
+        inserts_per_sec: {type: number, format: double, description: The rate of new jobs.}
+        p95_insert_ms: {type: number, format: double, description: The current time to store a job.}
+        baseline_insert_ms: {type: number, format: double, description: The usual time to store a job.}
         benchmark_rps: {type: number, format: double}
-        threshold_rps: {type: number, format: double}
-        server_backlog: {type: integer}
-        cuts: {type: integer}
-        raises: {type: integer}
-        last_adjustment: {type: string}
+        threshold_rps: {type: number, format: double, description: The rate above which the advice rises slowly.}
+        server_backlog: {type: integer, description: The jobs that are not sent yet.}
+        cuts: {type: integer, description: How often the advice has fallen.}
+        raises: {type: integer, description: How often the advice has risen.}
+        last_adjustment: {type: string, description: The latest change of the advice.}
     DrainHealth:
       type: object
       required: [state, failures]
       properties:
-        state: {type: string, enum: [active, draining, unassigned]}
-        failures: {type: integer}
+        state:
+          type: string
+          enum: [active, draining, unassigned]
+          description: >-
+            An `active` node has had work within `AQUIFER_IDLE_TIMEOUT_SECONDS`. A `draining` node is idle, and reports after
+            `AQUIFER_DRAIN_TIMER_SECONDS`. An `unassigned` node has reported and deleted every job.
+        failures: {type: integer, description: The reports that have failed in a row.}
     WebSocketHealth:
       type: object
       properties:

@@ -69,7 +69,8 @@ paths:
       description: >-
         It keeps the jobs that are unfinished, have a pending webhook or belong to a batch. It also deletes the jobs' copies outside the scope.
         Follow `next_cursor` to the end, because the last page stores the deletion for the nodes in `skipped_nodes`. Without `user_id`, the request
-        needs an admin token or a user token.
+        needs an admin token or a user token. Only a deletion by user alone, or with `all`, also frees the idempotency keys of jobs that were
+        deleted for room. While Valkey is down, a node that uses it deletes nothing, and responds with 503.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
         - {$ref: "#/components/parameters/TargetFilter"}
@@ -194,6 +195,7 @@ paths:
       operationId: getResult
       tags: [jobs]
       summary: Get a result by its idempotency key
+      description: An unfinished job gets 404, and so does one whose idempotency key is free again.
       parameters:
         - {name: idempotent_key, in: query, required: true, schema: {type: string, minLength: 1}}
         - {name: user_id, in: query, description: Required unless the scope is `shared` or the request has a user token., schema: {type: string}}
@@ -366,7 +368,11 @@ components:
         execute_after: {type: integer, format: int64, description: When a delayed job is due.}
         max_retries: {type: integer}
         retries_from_target: {type: boolean, description: "The job sets no retries, and `max_retries` is what its target's entry now says."}
-        final_url: {type: string, description: "The URL that gave the result, if the node followed a redirect. Lists omit it."}
+        final_url:
+          type: string
+          description: >-
+            The URL that gave the result, if the node followed a redirect. Lists omit it. The result's header `X-Aqueduct-Final-Url` has it too. A
+            followed redirect can turn a POST into a GET of a login page, which then completes the job.
         webhook_max_retries: {type: integer}
         timeout_ms: {type: integer, format: int64}
         cost: {type: number, format: double}
@@ -375,9 +381,12 @@ components:
         model: {type: string, description: The model that a route's call names.}
         batch_id: {type: string, description: The batch whose line the job runs.}
         request_withheld: {type: boolean, description: "The body and the credentials were not stored, so the job cannot be redriven."}
-        reason: {type: string, description: Why the job failed.}
+        reason: {type: string, description: Why the job failed. It is `internal panic` after an internal error.}
         redrive_of: {$ref: "#/components/schemas/JobID", description: The job that this one runs again.}
-        redriven_as: {$ref: "#/components/schemas/JobID", description: The job that has run this one again.}
+        redriven_as:
+          $ref: "#/components/schemas/JobID"
+          description: >-
+            The job's rerun, or a later job that has taken its idempotency key. A redrive by filter skips a job that has this field.
         response_status: {type: integer, description: The HTTP status of the latest attempt that has ended. Absent without a response.}
         duration_ms: {type: integer, format: int64, description: The duration of that attempt.}
         webhook: {$ref: "#/components/schemas/WebhookStatus", description: The state of the webhook's delivery.}
@@ -442,8 +451,16 @@ components:
         content_type: {type: string}
         body: {type: string, description: "The body, or its start if `body_truncated` is set."}
         body_encoding: {$ref: "#/components/schemas/BodyEncoding"}
-        body_truncated: {type: boolean, description: The node has not kept the whole body.}
-        headers: {$ref: "#/components/schemas/Headers"}
+        body_truncated:
+          type: boolean
+          description: >-
+            `body` is only the start of the response. That happens beyond the size limits, and to a job that was restored from its copy, has ended
+            with the result of its duplicate, was streamed by another node, was relayed while the disk was short of room, or has failed with
+            `result_lost`.
+        headers:
+          $ref: "#/components/schemas/Headers"
+          description: >-
+            The response's headers, without `Set-Cookie` and hop-by-hop headers. If they exceed 8 KiB together, the node drops the largest.
         decoded_body: {type: string, description: "The decompressed body, up to 1 MiB. Present only if the body is compressed text."}
         decoded_truncated: {type: boolean, description: "`decoded_body` is only the start of the text."}
     KeyResult:
@@ -458,6 +475,6 @@ components:
         body_encoding: {$ref: "#/components/schemas/BodyEncoding"}
         body_truncated: {type: boolean}
         reason: {type: string, description: Why the job failed.}
-        recorded_at: {type: integer, format: int64}
+        recorded_at: {type: integer, format: int64, description: When the job finished.}
         source: {type: string, description: The program that recorded the result.}
-        user: {type: string, description: A hash of the user ID.}
+        user: {type: string, description: The SHA-256 of the user ID.}

@@ -65,7 +65,7 @@ components:
         scope: {type: string, enum: [region, fleet]}
         region: {type: string, description: Where the request was made.}
         created_at: {type: integer, format: int64, description: It spares later jobs. In Unix ms.}
-        expires_at: {type: integer, format: int64}
+        expires_at: {type: integer, format: int64, description: "By default, an operation is kept for 45 days, which is the longest life of a job without `execute_before`."}
         waits_for: {type: array, items: {type: string}, description: "The nodes that it has missed, and that have not applied it since."}
     Withdrawal:
       type: object

@@ -23,6 +23,7 @@ paths:
       operationId: registerMember
       tags: [pools]
       summary: Register a pool member, or record its heartbeat
+      description: A member may register at any node of a cluster, which passes the registration on.
       security: &admin
         - bearerToken: [admin]
         - headerToken: [admin]
@@ -69,14 +70,24 @@ components:
       required: [member_id, address, capacity_rps]
       properties:
         member_id: {type: string, description: 1 to 128 bytes without control characters.}
-        address: {type: string, description: The full URL that receives the jobs. A route appends its path.}
+        address:
+          type: string
+          description: >-
+            The full URL that receives the jobs. A route appends its path. The egress guard must allow it, but it need not be in
+            `AQUIFER_ALLOWED_URL_DOMAINS`.
         capacity_rps: {type: number, format: double, minimum: 0.001, maximum: 1000000000, description: The rate from all nodes together.}
         heartbeat_interval_seconds:
           type: [number, "null"]
           format: double
           maximum: 86400
           description: The default is 30. The member is evicted after three intervals without a heartbeat.
-        max_concurrent: {type: [integer, "null"], minimum: 0, maximum: 65536, description: "The requests in flight from all nodes together, or 0 for no limit."}
+        max_concurrent:
+          type: [integer, "null"]
+          minimum: 0
+          maximum: 65536
+          description: >-
+            The requests in flight from all nodes together, or 0 for no limit. If any member sets it, a call goes to the member that can start it
+            soonest.
     MembershipChange:
       type: object
       required: [status]

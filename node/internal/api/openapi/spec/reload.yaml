@@ -5,7 +5,10 @@ paths:
       operationId: reload
       tags: [node]
       summary: Reload this node's YAML file, TLS certificate, certificate authorities and token files
-      description: Like `SIGHUP`, but a rejected file is not checked again. The other nodes of a cluster do not reload.
+      description: >-
+        The other nodes of a cluster do not reload. The request acts like `SIGHUP`, except that its rejection of a file is final. After `SIGHUP`,
+        the node goes on checking a file's new backends, and applies the file once one works or the old ones fail. The metric
+        `aquifer_reload_failed` is 1 until then.
       security: [{bearerToken: [admin]}, {headerToken: [admin]}]
       parameters:
         - {name: force, in: query, description: Apply a file that leaves a working route without a working backend., schema: {type: boolean}}

@@ -35,10 +35,11 @@ paths:
       tags: [jobs]
       summary: Redrive the finished jobs that match a filter
       description: >-
-        Without `status`, `response_status` and `unsuccessful`, the filter selects failed jobs. It always implies `redrivable`.
-        A body with `headers` needs `target`.
-        It skips a route's call whose credentials were not stored, unless `headers` has them.
-        Without `user_id`, the request needs an admin token or a user token.
+        Without `status`, `response_status` and `unsuccessful`, the filter selects failed jobs. It always implies `redrivable`. A body with
+        `headers` needs `target`. It skips a route's call whose credentials were not stored, unless `headers` has them. Without `user_id`, the
+        request needs an admin token or a user token. A body with `webhook_headers` needs `receiver`. It never runs the lines of a batch, and skips
+        jobs that failed with `result_lost` unless `reason` selects them. It keeps the order of the jobs with one order key. Within each region, it
+        reruns a group's members before the jobs after them.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
         - {$ref: "#/components/parameters/TargetFilter"}
@@ -78,8 +79,11 @@ paths:
       tags: [jobs]
       summary: Run a finished job again as a new job
       description: >-
-        The new job takes over the idempotency key. A job is redriven once. A repeat gets 409 if the rerun lacks the headers in its body, or has expired.
-        A route's call whose credentials were not stored gets 409, unless `headers` has them.
+        The new job takes over the idempotency key. A job is redriven once. A repeat gets 409 if the rerun lacks the headers in its body, or has
+        expired. A route's call whose credentials were not stored gets 409, unless `headers` has them. The new job inherits no deadline or delay,
+        except that the rerun of a cancelled job keeps those that are still in the future. It holds the idempotency key for at least as long as the
+        original would have. If a later job with another request has that idempotency key, the rerun gets none. A call with Gemini's `?key=` needs
+        that API key in `X-Goog-Api-Key`, and a call with any other secret parameter cannot be redriven.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
         - name: again
@@ -188,7 +192,8 @@ components:
       enum: [user, shared]
       description: >-
         With `shared`, all users who submit an idempotency key get the same job, and only the first submitter's webhook is sent. It requires
-        `AQUIFER_SHARED_IDEMPOTENCY_ENABLED`, and a user token cannot use it. In a cluster, such an idempotency key has an owner of its own.
+        `AQUIFER_SHARED_IDEMPOTENCY_ENABLED`, and a user token gets 403, because it could get another user's job. In a cluster, such an idempotency
+        key has an owner of its own.
     SubmittedHeaders:
       type: [object, "null"]
       description: Up to 200 headers. A header whose value is `null` counts as absent.
@@ -231,12 +236,18 @@ components:
           type: integer
           minimum: -1
           maximum: 100
-          description: Retries after a failed attempt, or -1 to retry until the job's deadline. Without this field, a job gets 14 retries, or 4 through `/proxy` or in drain mode, and outlasts 10 minutes of throttling.
+          description: >-
+            Retries after a failed attempt, or -1 to retry until the job's deadline. See docs/guides/retries.md for the default. A job that sets it
+            uses a retry for every attempt that connects, even while its target is down or throttles. A job without it gets only 4 retries through
+            `/proxy`, in drain mode, from an agent, as a line of a batch, or after a 501. An attempt that a crash interrupts uses a retry, and a
+            direct attempt uses none.
         webhook_max_retries:
           type: integer
           minimum: -1
           maximum: 100
-          description: Retries of the webhook, or -1 to retry for 24 hours. The default is 10.
+          description: >-
+            Retries of the webhook, or -1 to retry for 24 hours. The default is 10. With fewer, the webhook does not wait for a receiver that is
+            down.
         stream_response:
           type: boolean
           description: Keeps the response for `GET /jobs/{id}/response`.
@@ -262,26 +273,30 @@ components:
         group:
           type: [string, integer]
           maxLength: 256
-          description: Makes the job a member of its user's group of that name. Not available at `/proxy` or with the scope `shared`.
+          description: >-
+            Makes the job a member of its user's group of that name. Not available at `/proxy` or with the scope `shared`. A member may add members
+            while it runs, and a redriven member is replaced by its rerun. The duplicate of a job outside the group is no member.
         after:
           type: [string, integer]
           maxLength: 256
           description: >-
-            The job waits until no member of this group is unfinished, so submit the members first. A POST without a
-            body gets `GroupResults`. It must differ from `group`, and is not available with `order_key`, at `/proxy`
-            or with the scope `shared`.
+            The job waits until no member of this group is unfinished, so submit the members first. A POST without a body gets `GroupResults`, and
+            any other job is sent as you wrote it. The name must differ from `group`, and is not available with `order_key`, at `/proxy` or with
+            the scope `shared`. The members do not expire while the job is unfinished, and its default deadline is a day after the latest of
+            theirs. Jobs that wait for each other's groups fail at their deadlines.
         execute_before:
           type: integer
           format: int64
           minimum: 0
           description: >-
-            The node does not send the job after this time. If it has already passed, the job is accepted and fails.
+            The node does not send the job after this time. If it has already passed, the job is accepted and fails. Without it, a job gets 24 more
+            hours for each job ahead of it with the same order key, and its own retries end 24 hours after its first attempt.
         execute_after:
           type: integer
           format: int64
           description: >-
-            Delays the job until this time, by at most 30 days. The job then joins the back of its user's queue, and jobs that are due together keep
-            their order. Not available at `/proxy`.
+            Delays the job until this time, by at most 30 days. The job then joins the back of its user's queue, and jobs that are due together
+            keep their order, and can fill their target's backlog. Not available at `/proxy`.
         delay_ms: {type: integer, format: int64, description: Delays the job by this duration instead of `execute_after`.}
     Receipt:
       type: object
@@ -293,11 +308,11 @@ components:
         payload_mismatch:
           type: boolean
           description: >-
-            The earlier job has another method, URL, headers or body, or is outside this job's group. The comparison ignores three things. It ignores
-            credentials: headers with a secret name, except `Idempotency-Key` and names of data such as `X-Routing-Key`, and parameters such as
-            `access_token` or `api_key`, but not `key`, `code` or `token`. It ignores trace headers, such as `traceparent`, `baggage`, `X-Request-Id`
-            and `X-Correlation-Id`. And in a body whose `Content-Type` is JSON, it ignores white space, escapes, the order of names, and the spelling
-            of numbers.
+            The earlier job has another method, URL, headers or body, or is outside this job's group. The comparison ignores three things. It
+            ignores credentials: headers with a secret name, except `Idempotency-Key` and names of data such as `X-Routing-Key`, and parameters
+            such as `access_token` or `api_key`, but not `key`, `code` or `token`. It ignores trace headers, such as `traceparent`, `baggage`,
+            `X-Request-Id` and `X-Correlation-Id`. And in a body whose `Content-Type` is JSON, it ignores white space, escapes, the order of names,
+            and the spelling of numbers. The webhook and the schedule are not compared.
         job_gone: {type: boolean, description: "The earlier job has run, and the node has deleted it for room. Its ID gets 404."}
         result_key: {type: string, description: The result's key in the shared idempotency store.}
         redrive_of: {$ref: "#/components/schemas/JobID", description: The job that this one runs again.}

@@ -6,8 +6,9 @@ paths:
       tags: [targets]
       summary: List the targets of the node, its region or the fleet
       description: >-
-        With a scope, each target has the sum of the nodes' backlogs, and of the limits of the nodes that have one. Its other fields
-        are those of the node with the largest backlog. `missing_nodes` names the nodes and regions that have not reported.
+        With a scope, each target has the sum of the nodes' backlogs, and of the limits of the nodes that have one. Its other fields are those of
+        the node with the largest backlog. `missing_nodes` names the nodes and regions that have not reported. A host leaves the list after an idle
+        hour, but keeps its pause and its override.
       parameters:
         - {$ref: "#/components/parameters/ReportScope"}
         - {name: contains, in: query, description: "Selects the targets whose name contains this text, in any case.", schema: {type: string}}
@@ -58,6 +59,7 @@ paths:
       operationId: resumeTarget
       tags: [targets]
       summary: Resume a paused target
+      description: Even without a scope, it ends a pause that was set for the region.
       security: *admin
       parameters:
         - {$ref: "#/components/parameters/Host"}
@@ -71,8 +73,9 @@ paths:
       tags: [targets]
       summary: Override a target's limits
       description: >-
-        The request replaces any earlier limits. An empty object restores the configured limits. The scopes `region` and `fleet` include
-        nodes that start later, and a node follows the latest request that covers it. The limits are totals for the scope.
+        The request replaces any earlier limits. An empty object restores the configured limits. The scopes `region` and `fleet` include nodes that
+        start later, and a node follows the latest request that covers it. The limits are totals for the scope. The request also ends a slowdown
+        after 429s. A node keeps up to 1,000 overrides.
       security: *admin
       parameters:
         - {$ref: "#/components/parameters/Host"}
@@ -263,7 +266,12 @@ components:
       required: [state]
       properties:
         state: {type: string, enum: [closed, open]}
-        kind: {type: string, enum: [queue, reroute]}
+        kind:
+          type: string
+          enum: [queue, reroute]
+          description: >-
+            With `reroute`, which follows a failure to connect, a 503 or a 529, new requests may go to another region. With `queue`, they join the
+            queue here.
         reason: {type: string, description: "`upstream_unreachable`, `upstream_overloaded` or `queue_active`."}
         since: {type: integer, format: int64}
         until: {type: integer, format: int64}

@@ -5,6 +5,10 @@ paths:
       operationId: getTraffic
       tags: [proxy]
       summary: Get the state of the busy routes, and the top kinds of request and clients of the last five minutes
+      description: >-
+        A request counts when it ends. The node tracks only the busiest kinds and clients, so a small one's figures may be too low. In a kind, `*`
+        stands for a segment that varies or may be a secret, and `**` for the rest of the path. A secret that reads like a word shows once three
+        users have requested it. The agent `browsers` includes the bots that pose as one.
       security: [{bearerToken: [admin]}, {headerToken: [admin]}]
       parameters:
         - {name: scope, in: query, schema: {type: string, enum: [node, region, fleet, cluster], default: region}}

@@ -5,7 +5,9 @@ paths:
       operationId: getUsage
       tags: [proxy]
       summary: Get the fleet's calls, waits, tokens and backend time by day, user, route and model
-      description: Without `user_id`, an admin token is required. A user token gets only its own usage.
+      description: >-
+        Without `user_id`, an admin token is required. A user token gets only its own usage. A job or a request to `/proxy` counts as a route's
+        call if it goes to a standard model endpoint under that route's URL.
       parameters:
         - {name: from, in: query, description: "The first day in UTC: `today` or a date. The default gives 30 days.", schema: {type: string}}
         - {name: to, in: query, description: The last day., schema: {type: string, default: today}}
@@ -41,20 +43,28 @@ components:
         estimated_calls, streams, first_token_seconds, backend_seconds]
       properties:
         day: {type: string, description: The date in UTC on which the calls ended.}
-        user_id: {type: string, description: "`(visitors)` stands for those who are known only by their address, `(deleted)` for deleted users, and `(other)` for users beyond a day's rows."}
+        user_id:
+          type: string
+          description: >-
+            `(visitors)` stands for those who are known only by their address, `(deleted)` for deleted users, and `(other)` for users beyond a day's
+            rows. That begins at 20,000 rows, and spares the users who are listed under `users` or have a daily limit.
         route: {type: string}
-        model: {type: string, description: Empty for calls that name no model.}
+        model: {type: string, description: "Empty for calls that name no model. Once a day has 10,000 rows, new models count as `(other)`."}
         calls: {type: integer, format: int64}
         failures: {type: integer, format: int64, description: A part of `calls`.}
         wait_seconds: {type: number, format: double, description: The sum of the times from a call's arrival to its last attempt.}
         input_tokens: {type: integer, format: int64}
         cached_tokens: {type: integer, format: int64, description: "A part of `input_tokens`, for every provider."}
-        output_tokens: {type: integer, format: int64}
+        output_tokens: {type: integer, format: int64, description: Includes reasoning tokens.}
         total_tokens: {type: integer, format: int64}
         estimated_calls: {type: integer, format: int64, description: The calls whose tokens the node has estimated.}
         streams: {type: integer, format: int64, description: The streams that had output.}
         first_token_seconds: {type: number, format: double, description: The sum of those streams' times from the request to the first output.}
-        backend_seconds: {type: number, format: double, description: The sum of the times that the calls' requests have spent at a backend.}
+        backend_seconds:
+          type: number
+          format: double
+          description: >-
+            The sum of the times that the calls' requests have spent at a backend. It omits WebSockets and standing streams.
         backend_share:
           type: number
           format: double

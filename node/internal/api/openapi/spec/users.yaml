@@ -23,7 +23,9 @@ paths:
       operationId: getUserTimeline
       tags: [proxy]
       summary: List one user's jobs, calls and sessions in the fleet, with usage and limits
-      description: Requires an admin token, or the user's own token.
+      description: >-
+        Requires an admin token, or the user's own token. It reads at most 200 of the user's sessions. The limits and the running calls are the
+        current ones, whatever `before` says.
       security: [{bearerToken: [admin]}, {headerToken: [admin]}]
       parameters:
         - {name: user_id, in: query, schema: {type: string, minLength: 1}, description: Required without a user token.}
@@ -46,7 +48,9 @@ paths:
       description: >-
         Cancels the user's jobs and batches, drops the user's webhooks, and deletes the user's jobs, idempotency keys, files, batches and sessions.
         The usage stays under the name `(deleted)`, and jobs with the `idempotency_scope` `shared` stay too. A repeat is harmless, and the deletion
-        continues if the client leaves. After a 409 or a 503, nothing was removed.
+        continues if the client leaves. After a 409 or a 503, nothing was removed. The user's daily limit starts again, and other users' jobs stop
+        writing to the user's sessions. The traffic report and the metrics keep the ID until they expire or the node restarts. Later requests, and
+        the later messages of an open socket, are recorded as usual.
       parameters:
         - {name: id, in: path, required: true, schema: {type: string, minLength: 1}, description: The user's ID.}
         - name: host

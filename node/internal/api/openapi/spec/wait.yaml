@@ -42,7 +42,7 @@ components:
           items: {$ref: "#/components/schemas/Job"}
         too_large:
           type: array
-          description: The IDs of finished jobs that must be read singly.
+          description: The IDs of finished jobs that must be read singly. That usually means a result above 1 MiB.
           items: {type: string}
         not_found:
           type: array

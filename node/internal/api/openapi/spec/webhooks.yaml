@@ -5,7 +5,9 @@ paths:
       operationId: redeliverWebhook
       tags: [jobs]
       summary: Redeliver a finished job's webhook
-      description: A pending webhook skips its backoff, and one in flight gets 409.
+      description: >-
+        A pending webhook skips its backoff, and one in flight gets 409. If the receiver has asked for the wait with `Retry-After`, resume its host
+        too.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
       requestBody:
@@ -35,6 +37,7 @@ paths:
       operationId: cancelWebhook
       tags: [jobs]
       summary: Drop a pending webhook
+      description: The node cuts off a request in flight, but the receiver may have read it.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
       responses:
@@ -53,8 +56,8 @@ paths:
       tags: [jobs]
       summary: Redeliver the webhooks that match a filter
       description: >-
-        The default scope is the cluster. New headers require one host as `receiver`.
-        Without `user_id`, the request needs an admin token or a user token.
+        The default scope is the cluster. New headers require one host as `receiver`. Without `user_id`, the request needs an admin token or a user
+        token. New headers apply only to the redelivered webhooks, and not to those of unfinished jobs.
       parameters:
         - {name: webhook, in: query, required: true, schema: {type: string, enum: [rejected, failed, pending, delivered, skipped]}}
         - {$ref: "#/components/parameters/ReceiverFilter"}
@@ -89,9 +92,10 @@ webhooks:
       operationId: jobFinished
       tags: [jobs]
       summary: A job has finished
-      description: |
-        The node posts to the job's `webhook_url` at least once. With `AQUIFER_WEBHOOK_SECRET`, the request has a Standard Webhooks
-        signature. A receiver that supports L8 gets an L8 signature, and can ask for an encrypted body.
+      description: >-
+        The node posts to the job's `webhook_url` at least once. With `AQUIFER_WEBHOOK_SECRET`, the request has a Standard Webhooks signature in
+        `webhook-id`, `webhook-timestamp` and `webhook-signature`. A receiver that supports L8 gets an L8 signature, and can ask for an encrypted
+        body.
       security: []
       parameters:
         - {name: X-Aqueduct-Delivery-Id, in: header, description: Identifies the delivery across its attempts., schema: {type: string}}
@@ -104,7 +108,7 @@ webhooks:
             example: {job_id: 01a22bbc5920c09be2f05a94c5d3f7b1, status: completed, response_status: 200, body: pong}
       responses:
         2XX: {description: The webhook is delivered.}
-        default: {description: "The node retries after 404, 408, 425, 429 and 5xx. Any other status ends the delivery."}
+        default: {description: "The node retries after 404, 408, 425, 429 and 5xx. Any other status ends the delivery. So does an error with `X-Aqueduct-No-Retry: true`."}
 components:
   requestBodies:
     WebhookHeaderChanges:
