@@ -25,7 +25,7 @@ type AuthConfig struct {
 
 	// TrustedNetworks lists CIDRs, addresses and the words "private" and "loopback". It also applies to Node.Handler, by the
 	// request's RemoteAddr.
-	TrustedNetworks []string `env:"AQUIFER_TRUSTED_NETWORKS" unit:"CIDRs" doc:"Comma-separated CIDRs, addresses and the words private and loopback. Without tokens, the API serves only loopback and these networks. With tokens, they open only /metrics and the names in /health. Gossip without a key admits only them and loopback. private is 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 and fc00::/7, so Tailscale also needs 100.64.0.0/10. Nodes that sign with the peer secret need no entry. A node without tokens does not start without the list if its peers or its control plane are on other machines, or if its store has had tokens."`
+	TrustedNetworks []string `env:"AQUIFER_TRUSTED_NETWORKS" unit:"CIDRs" doc:"Comma-separated CIDRs, addresses and the words private and loopback. Without tokens, the API serves only loopback and these networks. With tokens, they open only /metrics and the names in /health. Gossip without a key admits only them and loopback. private is 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 and fc00::/7, so Tailscale also needs 100.64.0.0/10. Nodes that sign with the peer secret need no entry. A node without tokens needs the list to start if its peers or its control plane are on other machines. To start without tokens on a store that has had some, set or change the list."`
 }
 
 // enabled reports whether the node requires tokens. A file counts even while it lists none, so that no reload opens the node.

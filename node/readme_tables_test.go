@@ -115,7 +115,7 @@ func metricsTable(metrics map[string]description) string {
 func declaredMetrics(t *testing.T) map[string]description {
 	t.Helper()
 	metrics := map[string]description{}
-	for path, file := range sources(t, token.NewFileSet()) {
+	for path, file := range Sources(t, token.NewFileSet()) {
 		if strings.HasSuffix(path, "_test.go") {
 			continue
 		}

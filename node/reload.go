@@ -129,7 +129,7 @@ func (l *reloader) record(source string, err error) {
 // addReloadMetrics registers the outcomes of reloads, and the expiry of the certificate if the node serves one.
 func (l *reloader) addReloadMetrics() error {
 	if l.certificate.Load() != nil {
-		l.gauge("aquifer_tls_certificate_expiry_timestamp_seconds", "Unix time at which the first certificate of the served chain expires.",
+		l.gauge("aquifer_tls_certificate_expiry_timestamp_seconds", "The earliest expiry in the served certificate chain, as Unix time.",
 			func() float64 { return float64(l.certificate.Load().expires.Unix()) })
 	}
 	return errors.Join(l.deps.Registry.Register(l.failures), l.deps.Registry.Register(l.failed))

@@ -3,10 +3,7 @@ package node_test
 import (
 	"encoding/json"
 	"go/ast"
-	"go/parser"
 	"go/token"
-	"io/fs"
-	"iter"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node"
 )
 
 // Size limits for all Go functions in the repository.
@@ -160,7 +159,7 @@ func TestTopFoldersHaveAReadme(t *testing.T) {
 
 func TestFunctionSizes(t *testing.T) {
 	files := token.NewFileSet()
-	for path, file := range sources(t, files) {
+	for path, file := range node.Sources(t, files) {
 		for _, decl := range file.Decls {
 			if f, ok := decl.(*ast.FuncDecl); ok {
 				checkFunction(t, files, path, f)
@@ -201,7 +200,7 @@ func parameters(f *ast.FuncDecl) int {
 func TestSleeps(t *testing.T) {
 	files := token.NewFileSet()
 	sleeps, bubbles := map[string]string{}, map[string]bool{}
-	for path, file := range sources(t, files) {
+	for path, file := range node.Sources(t, files) {
 		if !strings.HasSuffix(path, "_test.go") {
 			continue
 		}
@@ -225,31 +224,4 @@ func TestSleeps(t *testing.T) {
 
 func imports(file *ast.File, path string) bool {
 	return slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool { return i.Path.Value == strconv.Quote(path) })
-}
-
-// sources iterates over the Go files of the repository.
-func sources(t *testing.T, files *token.FileSet) iter.Seq2[string, *ast.File] {
-	t.Helper()
-	return func(yield func(string, *ast.File) bool) {
-		found := 0
-		err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
-			switch {
-			case err != nil:
-				return err
-			case d.IsDir() && (len(d.Name()) > 2 && d.Name()[0] == '.' || d.Name() == "testdata"):
-				return fs.SkipDir
-			case !strings.HasSuffix(path, ".go"):
-				return nil
-			}
-			found++
-			file, err := parser.ParseFile(files, path, nil, parser.SkipObjectResolution)
-			if err == nil && !yield(path, file) {
-				return fs.SkipAll
-			}
-			return err
-		})
-		if err != nil || found == 0 {
-			t.Fatalf("%d files, %v", found, err)
-		}
-	}
 }

@@ -36,8 +36,8 @@ func newMetrics(r prometheus.Registerer) metrics {
 		}, []string{"region", "peer_region", "phase", "outcome"}),
 		up: auto.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "aquifer_region_up",
-			Help: "1 if another region is live, 0 if it is down or asleep. On Fly.io, query the label peer_region of all metrics, because " +
-				"its scraper overwrites region.",
+			Help: "1 if another region is live, 0 if it is down or asleep. On Fly.io, the scraper overwrites the label region, so query " +
+"peer_region.",
 		}, []string{"region", "peer_region"}),
 		latency: auto.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "aquifer_region_latency_seconds",

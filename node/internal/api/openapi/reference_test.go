@@ -54,9 +54,12 @@ const otherStatus = "Other"
 
 func link(heading string) string { return "[" + heading + "](#" + manual.Anchor(heading) + ")" }
 
-func (r *renderer) paragraph(sentences ...string) {
-	if words := strings.Fields(strings.Join(sentences, " ")); len(words) > 0 {
-		r.text.WriteString(strings.Join(words, " ") + "\n\n")
+// paragraph joins the texts. An empty line in one of them starts another paragraph.
+func (r *renderer) paragraph(texts ...string) {
+	for text := range strings.SplitSeq(strings.Join(texts, " "), "\n\n") {
+		if words := strings.Fields(text); len(words) > 0 {
+			r.text.WriteString(strings.Join(words, " ") + "\n\n")
+		}
 	}
 }
 
@@ -170,7 +173,10 @@ func (r *renderer) writeResponses(e endpoint) {
 			response = r.Components.Responses[ref.name()]
 		}
 		if ref != "" && status >= "400" {
-			r.errors[status], errors = response.Description, append(errors, status)
+			r.errors[status] = response.Description
+			if status != otherStatus {
+				errors = append(errors, status)
+			}
 			continue
 		}
 		if first := r.shownAt[ref]; first != "" && len(response.Headers) > 0 {
@@ -191,7 +197,7 @@ func (r *renderer) writeResponses(e endpoint) {
 	r.text.WriteString(manual.Table(rows, "Status", "Body", "Meaning"))
 	r.text.WriteString(manual.Table(headers, "Response header", "Type", "Meaning"))
 	r.text.WriteString(manual.Table(fields, "Response field", "Type", "Meaning"))
-	if errors = slices.DeleteFunc(errors, func(status string) bool { return status == otherStatus }); len(errors) > 0 {
+	if len(errors) > 0 {
 		r.paragraph(link("Errors")+":", strings.Join(errors, ", ")+".")
 	}
 }
@@ -218,7 +224,13 @@ func (r *renderer) content(m message) string {
 	return strings.Join(forms, " or ")
 }
 
+// errorTable describes the shared error responses. The default response has a paragraph "STATUS: cause" for each remaining status.
 func (r *renderer) errorTable() string {
+	for text := range strings.SplitSeq(r.errors[otherStatus], "\n\n") {
+		status, cause, _ := strings.Cut(text, ": ")
+		r.errors[status] = cause
+	}
+	delete(r.errors, otherStatus)
 	var rows [][]string
 	for _, status := range slices.Sorted(maps.Keys(r.errors)) {
 		rows = append(rows, []string{status, r.errors[status]})

@@ -80,18 +80,23 @@ components:
           example: {error: the target has 8 of 8 unfinished jobs, limit_reason: upstream_queue, limit: 8, current: 8}
     Unavailable:
       description: >-
-        The node cannot serve the request at present, so send it again after the time in `Retry-After`. A node that is shutting down adds
-        `X-Aqueduct-Node-State` and closes the connection, and so does one that gets a job from outside its trusted networks. A full or stalled
-        disk has a `limit_reason`. The message names any other cause: the node has just started or is still joining its cluster, the nodes disagree
-        about the owner, too many requests wait for the owner, an earlier job with the idempotency key is about to disappear, or a deletion has not
-        reached a node or Valkey.
+        The node cannot serve the request at present, so send it again after the time in `Retry-After`. It may be starting or joining its cluster,
+        or waiting for the user's owner. Its disk may be full or stalled, as `limit_reason` then says. An earlier job with the idempotency key may
+        be about to disappear, or a deletion may not have reached a node or Valkey. A node that is shutting down, or that gets a job from outside
+        its trusted networks, adds `X-Aqueduct-Node-State` and closes the connection.
       headers: *retryAfter
       content: *error
     Error:
-      description: >-
-        401: the request has no valid token. 403: the token lacks the role. 500: an internal error, whose details are in the node's log. 502:
-        another node or region was not reachable. If no node could take a submitted job, the job does not run. 504: the owner has received the
-        request and has not responded within 10 s, so a submitted job may still run.
+      description: |-
+        401: The request has no valid token.
+
+        403: The token lacks the role.
+
+        500: The node has had an internal error, whose details are in its log.
+
+        502: Another node or region was not reachable. If no node could take a submitted job, the job does not run.
+
+        504: The owner has received the request, and has not responded within 10 s. A submitted job may still run.
       content: *error
   schemas:
     Error:

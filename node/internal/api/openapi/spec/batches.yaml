@@ -13,7 +13,7 @@ paths:
         - {name: route, in: query, schema: {type: string}}
         - {name: status, in: query, schema: {$ref: "#/components/schemas/FileBatchStatus"}}
         - {name: after, in: query, description: The `last_id` of the previous page., schema: {type: string}}
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 100, default: 20}}
+        - {name: limit, in: query, description: The size of a page., schema: {type: integer, minimum: 1, maximum: 100, default: 20}}
       responses:
         "200":
           description: One page of batches.
@@ -94,7 +94,7 @@ paths:
         - {name: user_id, in: query, schema: {type: string}}
         - {name: route, in: query, schema: {type: string}}
         - {name: after, in: query, description: The `last_id` of the previous page., schema: {type: string}}
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 10000, default: 10000}}
+        - {name: limit, in: query, description: The size of a page., schema: {type: integer, minimum: 1, maximum: 10000, default: 10000}}
       responses:
         "200":
           description: One page of files.

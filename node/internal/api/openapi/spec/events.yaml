@@ -34,13 +34,16 @@ paths:
       operationId: getJobResponse
       tags: [jobs]
       summary: Read the target's response as it arrives
-      description: >-
+      description: |-
         The response of a route call requires the call's API key header and other credentials, or an admin token. If `Authorization` must carry the
-        node's token, send the call's own value in `X-Aqueduct-Api-Key`. The request waits if the response has not begun. A response that is larger
-        than a stored result stays in a temporary file, which a restart deletes. A 403 means that the request lacks a credential of the original
-        call. A 409 means that the job has been retried since `attempt`, or was submitted without `stream_response`. A 410 means that the node no
-        longer has those bytes, and a 416 that the body is shorter than `offset`. After a 503, or a 502 with `Retry-After`, ask again. The node
-        drops the same headers as at `/proxy`.
+        node's token, send the call's own value in `X-Aqueduct-Api-Key`.
+
+        The request waits if the response has not begun. A response that is larger than a stored result stays in a temporary file, which a restart
+        deletes.
+
+        A 403 means that the request lacks a credential of the original call. A 409 means that the job has been retried since `attempt`, or was
+        submitted without `stream_response`. A 410 means that the node no longer has those bytes, and a 416 that the body is shorter than `offset`.
+        After a 503, or a 502 with `Retry-After`, ask again. The node drops the same headers as at `/proxy`.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
         - {name: offset, in: query, description: The first byte of the decoded body to send., schema: {type: integer, format: int64, minimum: 0}}

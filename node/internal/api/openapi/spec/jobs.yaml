@@ -53,7 +53,7 @@ paths:
         - {$ref: "#/components/parameters/Unsuccessful"}
         - {$ref: "#/components/parameters/Scope"}
         - {$ref: "#/components/parameters/Cursor"}
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 50}}
+        - {name: limit, in: query, description: The size of a page., schema: {type: integer, minimum: 1, maximum: 200, default: 50}}
       responses:
         "200":
           description: One page of jobs. An empty page may still have a cursor.
@@ -66,11 +66,13 @@ paths:
       operationId: deleteJobs
       tags: [jobs]
       summary: Delete the finished jobs that match a filter
-      description: >-
+      description: |-
         It keeps the jobs that are unfinished, have a pending webhook or belong to a batch. It also deletes the jobs' copies outside the scope.
         Follow `next_cursor` to the end, because the last page stores the deletion for the nodes in `skipped_nodes`. Without `user_id`, the request
-        needs an admin token or a user token. Only a deletion by user alone, or with `all`, also frees the idempotency keys of jobs that were
-        deleted for room. While Valkey is down, a node that uses it deletes nothing, and responds with 503.
+        needs an admin token or a user token.
+
+        Only a deletion by user alone, or with `all`, also frees the idempotency keys of jobs that were deleted for room. While Valkey is down, a
+        node that uses it deletes nothing, and responds with 503.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
         - {$ref: "#/components/parameters/TargetFilter"}
@@ -88,7 +90,7 @@ paths:
         - {$ref: "#/components/parameters/Unsuccessful"}
         - {$ref: "#/components/parameters/Scope"}
         - {$ref: "#/components/parameters/Cursor"}
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
+        - {name: limit, in: query, description: The size of a page., schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
         - {name: all, in: query, description: Required for a filter that selects every finished job., schema: {type: boolean, enum: [true]}}
       responses:
         "200":
@@ -124,7 +126,7 @@ paths:
         - {$ref: "#/components/parameters/Unsuccessful"}
         - {$ref: "#/components/parameters/Scope"}
         - {$ref: "#/components/parameters/Cursor"}
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
+        - {name: limit, in: query, description: The size of a page., schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
         - {name: all, in: query, description: Required for a filter that selects every unfinished job., schema: {type: boolean, enum: [true]}}
       responses:
         "200":
@@ -281,7 +283,9 @@ components:
     JobStatus:
       type: string
       enum: [queued, completed, failed]
-      description: A job is `queued` until it finishes. A `completed` job got a response that is not retried, such as 200, or a 404 to a GET. Most 3xx and 4xx responses fail a POST, PUT, PATCH or DELETE.
+      description: >-
+        A job is `queued` until it finishes. It has `completed` if it got a response that is not retried, such as a 200, or a 404 to a GET. Most
+        3xx and 4xx responses fail a POST, PUT, PATCH or DELETE.
     Headers:
       type: object
       additionalProperties: {type: string}

@@ -9,7 +9,7 @@ paths:
         - headerToken: [admin]
       parameters:
         - {$ref: "#/components/parameters/Cursor"}
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 50}}
+        - {name: limit, in: query, description: The size of a page., schema: {type: integer, minimum: 1, maximum: 200, default: 50}}
       responses:
         "200":
           description: One page of operations, newest first.

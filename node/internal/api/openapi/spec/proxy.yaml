@@ -5,14 +5,19 @@ paths:
       operationId: proxyRequest
       tags: [proxy]
       summary: Send a request now and wait for the response
-      description: >-
+      description: |-
         The node relays the target's status, headers and body, and adds `X-Aquifer-Target-Response`. If the target is overloaded, the job joins the
-        queue, and the response is the job's event stream. A job with a delay, an order key, `group` or `after` gets 400. If no headers arrive in
-        time, the node cancels the direct attempt and queues the job. But a POST or PATCH that was already sent continues, and is not retried if no
-        response comes. A repeat of an idempotency key gets 422 unless it has the same secret headers, parameters and cookies as the first request.
+        queue, and the response is the job's event stream. A job with a delay, an order key, `group` or `after` gets 400.
+
+        If no headers arrive in time, the node cancels the direct attempt and queues the job. But a POST or PATCH that was already sent continues,
+        and is not retried if no response comes. A repeat of an idempotency key gets 422 unless it has the same secret headers, parameters and
+        cookies as the first request.
+
         The node drops response headers that command a proxy, such as `Fly-Replay`, `X-Accel-Redirect` and `X-Sendfile`, and adds
-        `Content-Security-Policy: sandbox`. Between regions, nodes set the field `direct_only`, with which a failed direct attempt gets 503 and
-        does not join the queue. With `AQUIFER_PEER_SECRET`, only nodes may set it. See docs/guides/results.md#wait-for-a-response.
+        `Content-Security-Policy: sandbox`.
+
+        Between regions, nodes set the field `direct_only`, with which a failed direct attempt gets 503 and does not join the queue. With
+        `AQUIFER_PEER_SECRET`, only nodes may set it. See docs/guides/results.md#wait-for-a-response.
       parameters:
         - {$ref: "#/components/parameters/IdempotencyKey"}
         - {$ref: "#/components/parameters/Durability"}
@@ -50,7 +55,7 @@ paths:
   /via/{name}/{path}:
     summary: Send a request through a named route
     description: >-
-      Sends a request of any method to the base URL of a named route, at the target's pace. The query, the body and the headers, including
+      The node sends a request of any method to the route's base URL, at the target's pace. The query, the body and the headers, including
       `Authorization`, go to the target. The usual client is the target's own SDK, with `/via/{name}` as its base URL. A `GET` may be a WebSocket
       handshake. After the target's 101, the connection carries the target's socket. A repeat of an idempotency key gets 422 unless it has the same
       secret headers, parameters and cookies as the first request.

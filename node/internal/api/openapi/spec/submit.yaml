@@ -5,11 +5,12 @@ paths:
       operationId: submitBatch
       tags: [jobs]
       summary: Submit up to 1,000 jobs
-      description: >-
+      description: |-
         The node accepts or rejects each job separately, and queues each user's jobs in the order of the request. If a job gets a 429 or a 5xx, the
-        later jobs with its order key get 503, so that you can resend them in order. A job after a group is accepted after the request's members of
-        that group. If one of those is rejected or has `payload_mismatch`, that job is rejected too: with 503 after a 429 or a 5xx, and otherwise
-        with 400. The whole request must fit into `AQUIFER_MAX_BODY_BYTES`.
+        later jobs with its order key get 503, so that you can resend them in order.
+
+        A job after a group is accepted after the request's members of that group. If one of those is rejected or has `payload_mismatch`, that job
+        is rejected too: with 503 after a 429 or a 5xx, and otherwise with 400. The whole request must fit into `AQUIFER_MAX_BODY_BYTES`.
       parameters:
         - {$ref: "#/components/parameters/Durability"}
       requestBody:
@@ -34,12 +35,14 @@ paths:
       operationId: redriveFailedJobs
       tags: [jobs]
       summary: Redrive the finished jobs that match a filter
-      description: >-
-        Without `status`, `response_status` and `unsuccessful`, the filter selects failed jobs. It always implies `redrivable`. A body with
-        `headers` needs `target`. It skips a route's call whose credentials were not stored, unless `headers` has them. Without `user_id`, the
-        request needs an admin token or a user token. A body with `webhook_headers` needs `receiver`. It never runs the lines of a batch, and skips
-        jobs that failed with `result_lost` unless `reason` selects them. It keeps the order of the jobs with one order key. Within each region, it
-        reruns a group's members before the jobs after them.
+      description: |-
+        Without `status`, `response_status` and `unsuccessful`, the filter selects failed jobs. It always implies `redrivable`. Without `user_id`,
+        the request needs an admin token or a user token. A body with `headers` needs `target`, and one with `webhook_headers` needs `receiver`.
+
+        The redrive never runs the lines of a batch. It skips a route's call whose credentials were not stored, unless `headers` has them, and a
+        job that has failed with `result_lost`, unless `reason` selects it.
+
+        It keeps the order of the jobs with one order key. Within each region, it reruns a group's members before the jobs after them.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
         - {$ref: "#/components/parameters/TargetFilter"}
@@ -61,7 +64,7 @@ paths:
           schema: {type: string, enum: ["true"]}
         - {$ref: "#/components/parameters/Scope"}
         - {$ref: "#/components/parameters/Cursor"}
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
+        - {name: limit, in: query, description: The size of a page., schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
       requestBody: {$ref: "#/components/requestBodies/HeaderChanges"}
       responses:
         "200":
@@ -78,12 +81,15 @@ paths:
       operationId: redriveJob
       tags: [jobs]
       summary: Run a finished job again as a new job
-      description: >-
-        The new job takes over the idempotency key. A job is redriven once. A repeat gets 409 if the rerun lacks the headers in its body, or has
-        expired. A route's call whose credentials were not stored gets 409, unless `headers` has them. The new job inherits no deadline or delay,
-        except that the rerun of a cancelled job keeps those that are still in the future. It holds the idempotency key for at least as long as the
-        original would have. If a later job with another request has that idempotency key, the rerun gets none. A call with Gemini's `?key=` needs
-        that API key in `X-Goog-Api-Key`, and a call with any other secret parameter cannot be redriven.
+      description: |-
+        A job is redriven once. A repeat gets 409 if the rerun lacks the headers in the repeat's body, or has expired.
+
+        The new job takes over the idempotency key, and holds it for at least as long as the original would have. If a later job with another
+        request has that idempotency key, the rerun gets none. It inherits no deadline or delay, except that the rerun of a cancelled job keeps
+        those that are still in the future.
+
+        A route's call whose credentials were not stored gets 409, unless `headers` has them. A call with Gemini's `?key=` needs that API key in
+        `X-Goog-Api-Key`, and a call with any other secret parameter cannot be redriven.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
         - name: again
@@ -193,7 +199,7 @@ components:
       description: >-
         With `shared`, all users who submit an idempotency key get the same job, and only the first submitter's webhook is sent. It requires
         `AQUIFER_SHARED_IDEMPOTENCY_ENABLED`, and a user token gets 403, because it could get another user's job. In a cluster, such an idempotency
-        key has an owner of its own.
+        key has an owner of its own. It is free again once the job's minimum retention has ended.
     SubmittedHeaders:
       type: [object, "null"]
       description: Up to 200 headers. A header whose value is `null` counts as absent.
@@ -201,12 +207,13 @@ components:
       additionalProperties: {type: [string, number, boolean, "null"]}
     Submission:
       type: object
-      description: >-
+      description: |-
         A job to submit. Exactly one of `url` and `pool_id` is required. The node ignores an unknown field, and names it under `warnings` and in
-        the header `X-Aqueduct-Warning`. A field of another queue gets 400 unless the job also has the field that replaces it here. Use `body` for
-        `payload`, `data`, `json` and `request_body`; `delay_ms` or `execute_after` for `delay`, `delay_seconds`, `execute_at`, `run_at`,
-        `scheduled_at`, `schedule_time` and `not_before`; `order_key` for `ordering_key` and `message_group_id`; and `webhook_url` for `webhook`,
-        `callback` and `callback_url`.
+        the header `X-Aqueduct-Warning`.
+
+        A field of another queue gets 400 unless the job also has the field that replaces it here. Use `body` for `payload`, `data`, `json` and
+        `request_body`; `delay_ms` or `execute_after` for `delay`, `delay_seconds`, `execute_at`, `run_at`, `scheduled_at`, `schedule_time` and
+        `not_before`; `order_key` for `ordering_key` and `message_group_id`; and `webhook_url` for `webhook`, `callback` and `callback_url`.
       required: [method]
       properties:
         user_id: {type: [string, integer], description: "The user that the job belongs to, in at most 4 KiB. Required unless the request has a user token."}
@@ -295,8 +302,8 @@ components:
           type: integer
           format: int64
           description: >-
-            Delays the job until this time, by at most 30 days. The job then joins the back of its user's queue, and jobs that are due together
-            keep their order, and can fill their target's backlog. Not available at `/proxy`.
+            Delays the job until this time, by at most 30 days. The job then joins the back of its user's queue. Jobs that are due together keep
+            their order, and can fill their target's backlog. Not available at `/proxy`.
         delay_ms: {type: integer, format: int64, description: Delays the job by this duration instead of `execute_after`.}
     Receipt:
       type: object

@@ -5,11 +5,13 @@ paths:
       operationId: appendWebSocketMessage
       tags: [protocols]
       summary: Write a message into a session, or a list of messages into any sessions
-      description: >-
+      description: |-
         The node starts the session if need be. Clients get an event whose ID is `append:` and `message_id`. After a 429, a 503 or a timeout, send
         the same request again. A 429 means that the session's node is out of memory or disk space, and a 413 that the body exceeds
-        `AQUIFER_WS_MAX_MESSAGE_BYTES`. A request without a query has a list, whose messages name their sessions. It gets 200 with a result for
-        each, even if some fail. One session's messages are recorded in order, and those that the node has not begun after 15 s get 503.
+        `AQUIFER_WS_MAX_MESSAGE_BYTES`.
+
+        A request without a query has a list, whose messages name their sessions. It gets 200 with a result for each, even if some fail. One
+        session's messages are recorded in order, and those that the node has not begun after 15 s get 503.
       parameters:
         - {name: session_id, in: query, description: "The session's ID, or its name at a site. Required for a single message.", schema: {type: string}}
         - {$ref: "#/components/parameters/SessionUser"}

@@ -45,12 +45,13 @@ paths:
       operationId: deleteUser
       tags: [proxy]
       summary: Delete a user from the whole fleet
-      description: >-
+      description: |-
         Cancels the user's jobs and batches, drops the user's webhooks, and deletes the user's jobs, idempotency keys, files, batches and sessions.
         The usage stays under the name `(deleted)`, and jobs with the `idempotency_scope` `shared` stay too. A repeat is harmless, and the deletion
-        continues if the client leaves. After a 409 or a 503, nothing was removed. The user's daily limit starts again, and other users' jobs stop
-        writing to the user's sessions. The traffic report and the metrics keep the ID until they expire or the node restarts. Later requests, and
-        the later messages of an open socket, are recorded as usual.
+        continues if the client leaves. After a 409 or a 503, nothing was removed. A user token may not call it.
+
+        The user's daily limit starts again, and other users' jobs stop writing to the user's sessions. The traffic report and the metrics keep the
+        ID until they expire or the node restarts. Later requests, and the later messages of an open socket, are recorded as usual.
       parameters:
         - {name: id, in: path, required: true, schema: {type: string, minLength: 1}, description: The user's ID.}
         - name: host

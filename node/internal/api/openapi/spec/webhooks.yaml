@@ -75,7 +75,7 @@ paths:
         - {$ref: "#/components/parameters/Unsuccessful"}
         - {$ref: "#/components/parameters/Scope"}
         - {$ref: "#/components/parameters/Cursor"}
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
+        - {name: limit, in: query, description: The size of a page., schema: {type: integer, minimum: 1, maximum: 200, default: 200}}
       requestBody: {$ref: "#/components/requestBodies/WebhookHeaderChanges"}
       responses:
         "200":
