@@ -89,7 +89,7 @@ It writes secrets, tokens, an environment file for each node, the YAML file, a s
 file for each region. It never changes a secret, and it starts and copies nothing.
 See docs/operate/fleet.md.
 
-It rejects a public IP address, because the nodes use plain HTTP. A node listens on its IP address, or
+The command rejects a public IP address, because the nodes use plain HTTP. A node listens on its IP address, or
 on all interfaces if it has a name, and gossips at the port that is 134 below its own. If you start a
 node with env $(cat FILE), keep comments and values with spaces out of that file.
 `

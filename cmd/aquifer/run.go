@@ -74,8 +74,8 @@ func (*runCommand) examples() string {
 
 It sets OPENAI_BASE_URL, ANTHROPIC_BASE_URL and those of other SDKs for the command. A base URL that is
 already set becomes the target. Your commands share one node, which ends after the last. The exit code is
-the command's. If a signal ends it, the code is 128 plus the signal's number, and if there is no such
-command, 127.
+the command's. If a signal ends the command, the code is 128 plus the signal's number. If there is no such
+command, it is 127.
 
 When the command exits, its calls are cancelled, unless you have passed --resume. A nested aquifer run
 needs another name for --resume. Commands that share a node also share limits such as --rps, and the

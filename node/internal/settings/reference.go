@@ -4,7 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"reflect"
+	"regexp"
 	"strings"
+)
+
+// A struct tag cannot have backticks, so the reference adds them to a variable's name, and to a value that starts a sentence.
+var (
+	variableInText = regexp.MustCompile(`\b[A-Z][A-Z0-9]*_[A-Z0-9_]+\b`)
+	leadingValue   = regexp.MustCompile(`(^|\. )([a-z][a-z0-9-]*)(:? )`)
 )
 
 // Reference returns the settings that are not hidden as Markdown tables, one for each section.
@@ -19,6 +26,7 @@ func (l List) Reference() string {
 			section = s.Section
 			fmt.Fprintf(&b, "\n### %s\n\n| Variable | Default | Values | Meaning |\n|---|---|---|---|\n", section)
 		}
+		s.Doc = leadingValue.ReplaceAllString(variableInText.ReplaceAllString(s.Doc, "`$0`"), "$1`$2`$3")
 		if s.hasFileForm() && l.index(s.Name+fileSuffix) < 0 {
 			s.Doc += " Its file form is `" + s.Name + fileSuffix + "`."
 		}

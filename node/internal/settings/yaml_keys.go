@@ -105,17 +105,17 @@ var (
 		{"hold_while_down", timeoutRule, "s", normalizeWhole, "an hour for jobs and webhooks",
 			"How long work waits for a host that is down, instead of failing; 0 turns the wait off. If it is not set, a call whose client is " +
 				"waiting fails much sooner, or after 30 s at a route with `listen`. If it is set, such a call waits too. Webhooks inherit only the " +
-				"value 0, so write their time under `webhooks`. On a route, the time comes on top of `max_wait`, and also covers a server that is " +
-				"starting. That is one whose 503 has `Retry-After` and says \"loading\", \"starting\", \"initializing\" or \"warming up\", or is " +
-				"llama.cpp's `Loading model`."},
+				"value 0, so write their time under `webhooks`. On a route, the time comes on top of `max_wait`, and also applies to batches and " +
+				"`respond-async` calls. It covers a server that is starting, too. That is one whose 503 has `Retry-After` and says \"loading\", " +
+				"\"starting\", \"initializing\" or \"warming up\", or is llama.cpp's `Loading model`."},
 		{"rpm", rpmRule, "", normalizeFloat, "", "Requests a minute, instead of `rps`."},
 		{"tpm", costPerMinuteRule, "", normalizeFloat, "", "Tokens a minute. It is short for `cost_per_minute` with `cost: llm_tokens`. Not for webhooks."},
 	}
 	jobKeys = []key{
 		{"max_retries", maxRetriesRule, "", normalizeWhole, "see docs/guides/retries.md",
 			"The retries of jobs that set none. With -1, a job is retried until its deadline. With 4 or more, an attempt that is throttled or " +
-				"finds no server uses no retry. Webhooks take the value only from `webhooks`. It does not apply to the calls of a route, the lines " +
-				"of a batch or `POST /proxy`."},
+				"finds no server uses no retry. It does not apply to the calls of a route, the lines of a batch or `POST /proxy`. Webhooks take the " +
+				"value only from `webhooks`."},
 		{"require_2xx", boolRule, "", normalizeBool, "",
 			"`true` retries a job until it gets a 2xx. `false` completes it with a 404 or a redirect. If it is not set, those responses fail a " +
 				"write and complete a read. It applies to the same jobs as `max_retries`, and not to webhooks."},
