@@ -3,18 +3,16 @@ package node_test
 import (
 	"encoding/json"
 	"go/ast"
-	"go/parser"
 	"go/token"
-	"io/fs"
-	"iter"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/aquifer-fleet/aquifer/node"
 )
 
 // Size limits for all Go functions in the repository.
@@ -161,7 +159,7 @@ func TestTopFoldersHaveAReadme(t *testing.T) {
 
 func TestFunctionSizes(t *testing.T) {
 	files := token.NewFileSet()
-	for path, file := range sources(t, files) {
+	for path, file := range node.Sources(t, files) {
 		for _, decl := range file.Decls {
 			if f, ok := decl.(*ast.FuncDecl); ok {
 				checkFunction(t, files, path, f)
@@ -202,7 +200,7 @@ func parameters(f *ast.FuncDecl) int {
 func TestSleeps(t *testing.T) {
 	files := token.NewFileSet()
 	sleeps, bubbles := map[string]string{}, map[string]bool{}
-	for path, file := range sources(t, files) {
+	for path, file := range node.Sources(t, files) {
 		if !strings.HasSuffix(path, "_test.go") {
 			continue
 		}
@@ -224,50 +222,6 @@ func TestSleeps(t *testing.T) {
 	}
 }
 
-// The generated table has only the metrics of a single node.
-func TestEveryMetricIsDocumented(t *testing.T) {
-	page, err := os.ReadFile("../docs/reference/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	metric := regexp.MustCompile(`(?:Name: +|gauge\()"(aquifer_\w+)",\s*(?:Help|")`)
-	for path := range sources(t, token.NewFileSet()) {
-		text, _ := os.ReadFile(path) // sources has just read it
-		for _, m := range metric.FindAllSubmatch(text, -1) {
-			if !strings.HasSuffix(path, "_test.go") && !strings.Contains(string(page), "`"+string(m[1])+"`") {
-				t.Errorf("metrics.md lacks %s of %s", m[1], path)
-			}
-		}
-	}
-}
-
 func imports(file *ast.File, path string) bool {
 	return slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool { return i.Path.Value == strconv.Quote(path) })
-}
-
-// sources iterates over the Go files of the repository.
-func sources(t *testing.T, files *token.FileSet) iter.Seq2[string, *ast.File] {
-	t.Helper()
-	return func(yield func(string, *ast.File) bool) {
-		found := 0
-		err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
-			switch {
-			case err != nil:
-				return err
-			case d.IsDir() && (len(d.Name()) > 2 && d.Name()[0] == '.' || d.Name() == "testdata"):
-				return fs.SkipDir
-			case !strings.HasSuffix(path, ".go"):
-				return nil
-			}
-			found++
-			file, err := parser.ParseFile(files, path, nil, parser.SkipObjectResolution)
-			if err == nil && !yield(path, file) {
-				return fs.SkipAll
-			}
-			return err
-		})
-		if err != nil || found == 0 {
-			t.Fatalf("%d files, %v", found, err)
-		}
-	}
 }

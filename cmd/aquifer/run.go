@@ -74,7 +74,13 @@ func (*runCommand) examples() string {
 
 It sets OPENAI_BASE_URL, ANTHROPIC_BASE_URL and those of other SDKs for the command. A base URL that is
 already set becomes the target. Your commands share one node, which ends after the last. The exit code is
-the command's.
+the command's. If a signal ends the command, the code is 128 plus the signal's number. If there is no such
+command, it is 127.
+
+When the command exits, its calls are cancelled, unless you have passed --resume. A nested aquifer run
+needs another name for --resume. Commands that share a node also share limits such as --rps, and the
+later value wins. The node ignores the AQUIFER_ settings. For each route in --config, the command gets a
+variable with its base URL, such as LLM_BASE_URL for the route llm.
 
 Try next: aquifer runs list
 `

@@ -5,11 +5,17 @@ paths:
       operationId: streamJob
       tags: [jobs]
       summary: Stream a job's events
+      description: >-
+        Event IDs grow, may skip numbers, and survive a restart. `Last-Event-ID: 0` asks for all events. An idle stream gets the comment `:
+        keepalive` every 15 s. The node disconnects a client that takes more than 10 s to read 64 KiB.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
         - name: observe
           in: query
-          description: Leaves the job's webhook alone. Otherwise the node skips it if this stream delivers the result. An admin token always observes.
+          description: >-
+            Leaves the job's webhook alone. Otherwise the node skips it if this stream delivers the result. An admin token always observes. Without
+            it, the node still sends the webhook if it cannot write the result to the stream within 2 s, or if the job is cancelled or reaches its
+            deadline in the queue.
           schema: {type: boolean}
         - {name: Last-Event-ID, in: header, description: Resumes the stream after this event., schema: {type: string}}
       responses:
@@ -28,7 +34,16 @@ paths:
       operationId: getJobResponse
       tags: [jobs]
       summary: Read the target's response as it arrives
-      description: The response of a route call requires the call's API key header and other credentials, or an admin token.
+      description: |-
+        The response of a route call requires the call's API key header and other credentials, or an admin token. If `Authorization` must carry the
+        node's token, send the call's own value in `X-Aqueduct-Api-Key`.
+
+        The request waits if the response has not begun. A response that is larger than a stored result stays in a temporary file, which a restart
+        deletes.
+
+        A 403 means that the request lacks a credential of the original call. A 409 means that the job has been retried since `attempt`, or was
+        submitted without `stream_response`. A 410 means that the node no longer has those bytes, and a 416 that the body is shorter than `offset`.
+        After a 503, or a 502 with `Retry-After`, ask again. The node drops the same headers as at `/proxy`.
       parameters:
         - {$ref: "#/components/parameters/JobID"}
         - {name: offset, in: query, description: The first byte of the decoded body to send., schema: {type: integer, format: int64, minimum: 0}}
@@ -48,7 +63,9 @@ components:
   schemas:
     EventStream:
       type: string
-      description: Server-sent events with JSON data. `x-events` names the schema of each event's data.
+      description: >-
+        Server-sent events with JSON data. The schema of the data depends on the event. A stream lasts at most an hour, and then ends with
+        `closing`.
       x-events:
         proxy_fallback: ProxyFallbackEvent
         rerouted: ReroutedEvent
@@ -62,11 +79,11 @@ components:
         closing: ClosingEvent
     ProxyFallbackEvent:
       type: object
-      description: A proxied request has fallen back to the queue.
+      description: A proxied request has fallen back to the queue. Its ID is 0.
       required: [job_id, reason]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
-        reason: {type: string}
+        reason: {type: string, description: See docs/reference/api.md#fallback-reasons.}
         upstream_status: {type: integer}
     ReroutedEvent:
       type: object
@@ -76,14 +93,14 @@ components:
         region: {type: string}
     QueuedEvent:
       type: object
-      description: The node has accepted the job.
+      description: The node has accepted the job. Its ID is 1.
       required: [job_id, status]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
         status: {$ref: "#/components/schemas/JobStatus"}
     PositionEvent:
       type: object
-      description: The job is waiting in its queue.
+      description: The job is waiting in its queue. The node sends it every 2 s, without a new ID.
       required: [job_id, position]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
@@ -91,14 +108,14 @@ components:
         eta_ms: {type: integer, format: int64}
     DispatchingEvent:
       type: object
-      description: An attempt starts.
+      description: An attempt starts. Its ID is twice the attempt's number. The same event may arrive twice.
       required: [job_id, attempt]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
         attempt: {type: integer}
     RetryingEvent:
       type: object
-      description: An attempt has failed. The next attempt is due at `retry_at`.
+      description: An attempt has failed. The next attempt is due at `retry_at`. Its ID is twice the attempt's number, plus 1.
       required: [job_id, attempt, max_retries, reason, response_status, retry_at]
       properties:
         job_id: {$ref: "#/components/schemas/JobID"}
@@ -137,10 +154,10 @@ components:
       required: [oldest, reason]
       properties:
         oldest: {type: integer}
-        reason: {type: string}
+        reason: {type: string, description: See docs/reference/api.md#gap-reasons.}
     ClosingEvent:
       type: object
       description: The stream ends before the job has finished. Reconnect with `Last-Event-ID`.
       required: [reason]
       properties:
-        reason: {type: string}
+        reason: {type: string, description: See docs/reference/api.md#closing-reasons.}

@@ -23,7 +23,9 @@ paths:
       operationId: getUserTimeline
       tags: [proxy]
       summary: List one user's jobs, calls and sessions in the fleet, with usage and limits
-      description: Requires an admin token, or the user's own token.
+      description: >-
+        Requires an admin token, or the user's own token. It reads at most 200 of the user's sessions. The limits and the running calls are the
+        current ones, whatever `before` says.
       security: [{bearerToken: [admin]}, {headerToken: [admin]}]
       parameters:
         - {name: user_id, in: query, schema: {type: string, minLength: 1}, description: Required without a user token.}
@@ -43,10 +45,13 @@ paths:
       operationId: deleteUser
       tags: [proxy]
       summary: Delete a user from the whole fleet
-      description: >-
+      description: |-
         Cancels the user's jobs and batches, drops the user's webhooks, and deletes the user's jobs, idempotency keys, files, batches and sessions.
         The usage stays under the name `(deleted)`, and jobs with the `idempotency_scope` `shared` stay too. A repeat is harmless, and the deletion
-        continues if the client leaves. It requires an API token or an admin token.
+        continues if the client leaves. After a 409 or a 503, nothing was removed. A user token may not call it.
+
+        The user's daily limit starts again, and other users' jobs stop writing to the user's sessions. The traffic report and the metrics keep the
+        ID until they expire or the node restarts. Later requests, and the later messages of an open socket, are recorded as usual.
       parameters:
         - {name: id, in: path, required: true, schema: {type: string, minLength: 1}, description: The user's ID.}
         - name: host
@@ -95,7 +100,7 @@ components:
               error: {type: string}
               away: {type: boolean, description: "The node has left its cluster, or the region is silent."}
               stopped: {type: boolean, description: It is known not to run.}
-        operation_id: {type: string, description: Present if the deletion is stored for absent nodes.}
+        operation_id: {type: string, description: "Present if the deletion is stored for absent nodes. If nodes were skipped without it, repeat the request later."}
         may_still_run: {type: boolean, description: "Present if nodes were skipped, unless all of them are stopped and the deletion is stored."}
     UserTimeline:
       type: object
