@@ -37,7 +37,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
 
-// How the parts call each other. See also docs/internals/architecture.md.
+// How the parts call each other. See also docs/reference/architecture.md.
 //
 //	client -> api -> proxy -> intake                    the client waits for the target's response
 //	           |       '----> worker                    a direct attempt, with a permit from the job queue

@@ -47,7 +47,7 @@ func TestNewcomersBuildWithTheFlagsOfTheTests(t *testing.T) {
 	if !strings.Contains(readFile(t, "../../Makefile"), "BUILD_FLAGS := "+flags+" ") {
 		t.Errorf("the Makefile does not build with %s", flags)
 	}
-	for _, page := range []string{"README.md", "docs/tutorial.md", "docs/operate/install.md"} {
+	for _, page := range []string{"README.md", "docs/tutorial.md"} {
 		blocks := blocksOf(readFile(t, "../../"+page))
 		at := slices.IndexFunc(blocks, func(b block) bool { return strings.Contains(b.text, "./cmd/aquifer") })
 		if at < 0 || !strings.Contains(blocks[at].text, "CGO_ENABLED=0 go ") || !strings.Contains(blocks[at].text, flags) {

@@ -22,23 +22,21 @@ import (
 
 // examplePages are the documents whose examples need only one node.
 var examplePages = []string{
+	"docs/guides/backends.md",
+	"docs/guides/go.md",
 	"docs/guides/inference.md",
 	"docs/guides/jobs.md",
 	"docs/guides/pace.md",
-	"docs/guides/pools.md",
-	"docs/guides/proxy.md",
 	"docs/guides/receive-webhooks.md",
 	"docs/guides/results.md",
-	"docs/guides/resume.md",
 	"docs/guides/retries.md",
-	"docs/guides/troubleshooting.md",
+	"docs/guides/routes.md",
 	"docs/guides/webhooks.md",
 	"docs/operate/node.md",
 	"docs/operate/security.md",
-	"docs/reference/errors.md",
+	"docs/reference/api.md",
 	"docs/reference/metrics.md",
 	"docs/reference/pacing.md",
-	"docs/reference/target-headers.md",
 }
 
 // TestExamples runs the fenced blocks of each page, in order, against a new node:
@@ -361,7 +359,10 @@ func (r *reader) configure(b block) {
 		r.t.Fatal(err)
 	}
 	cmd := exec.CommandContext(r.t.Context(), "aquifer", "config")
-	cmd.Env = append(cmd.Environ(), fmt.Sprintf("CONFIG_PATH=%s", path), "OPENAI_KEY=example-api-key")
+	cmd.Env = append(cmd.Environ(), fmt.Sprintf("CONFIG_PATH=%s", path))
+	for _, name := range []string{"OPENAI_KEY", "EU_KEY", "TEAM_A_KEY", "TEAM_B_KEY"} {
+		cmd.Env = append(cmd.Env, name+"=example-"+name)
+	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		r.t.Errorf("line %d: %v: %s", b.line, err, out)
 	}

@@ -20,16 +20,13 @@ const notAPI = ""
 
 // blockSchemas names the schema of each json or http block of a page, in order. Such a block has no command that names its route.
 var blockSchemas = map[string][]string{
-	"agents.md":             {notAPI, notAPI, notAPI, notAPI, "JSONRPCResponse"},
-	"jobs.md":               {"GroupResults", "WebhookPayload"},
-	"webhooks.md":           {"WebhookPayload", notAPI},
+	"agents.md":             {notAPI, "JSONRPCResponse"},
+	"control-plane.md":      {notAPI},
+	"jobs.md":               {"GroupResults"},
+	"pacing.md":             {notAPI},
+	"routes.md":             {"SDKError"},
+	"webhooks.md":           {"WebhookPayload"},
 	"websocket-protocol.md": {"ReplayGap"},
-	"websocket-gateway.md":  {"WebSocketHealth"},
-
-	"control-plane.md": {notAPI},
-
-	"routes.md":         {"SDKError"},
-	"target-headers.md": {notAPI, notAPI, "Error"},
 }
 
 func TestDocumentedExamplesFit(t *testing.T) {

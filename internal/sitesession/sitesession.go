@@ -1,4 +1,4 @@
-// Package sitesession connects a route's port to the WebSocket session code. See docs/guides/websockets.md.
+// Package sitesession connects a route's port to the WebSocket session code. See docs/guides/replay.md.
 //
 // The node that has the visitor's connection decides who the visitor is, and turns the request into a handshake at PeerPath. Package
 // websocket serves that like one at /websocket, and may bridge it to another node. The Site in the request's context replaces

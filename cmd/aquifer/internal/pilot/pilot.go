@@ -1,7 +1,7 @@
 // Package pilot measures whether a node helps a backend.
 //
 // Run sends the same burst twice with the same retrying client: first directly, and then through a route of a temporary node. In both
-// bursts, a loopback proxy in front of the backend records each attempt. See docs/guides/pilot.md.
+// bursts, a loopback proxy in front of the backend records each attempt. See docs/guides/alternatives.md.
 package pilot
 
 import (

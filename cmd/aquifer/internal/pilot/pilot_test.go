@@ -71,7 +71,7 @@ func smallPlan() Plan {
 	return plan
 }
 
-// With -v, this test prints the figures of docs/internals/load-tests.md.
+// With -v, this test prints its figures.
 func TestSimulatedServer(t *testing.T) {
 	for retries, want := range map[int]string{2: "Aquifer helped", 10: "Aquifer reduced wasted attempts"} {
 		t.Run(fmt.Sprint(retries, " retries"), func(t *testing.T) {

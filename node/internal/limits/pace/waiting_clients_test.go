@@ -176,7 +176,7 @@ func TestSporadicRejectionsDoNotSlowAKey(t *testing.T) {
 }
 
 // Until the first rejection returns, a burst that exceeds the quota looks like one that fits. The rate therefore sets both the
-// rejections of the one and the delay of the other. The log is the source of a table in docs/internals/load-tests.md.
+// rejections of the one and the delay of the other. The log has the figures.
 func TestFirstBurstStopsAtItsFirstRejections(t *testing.T) {
 	const calls, rejectsIn = 400, 100 * time.Millisecond
 	for _, rps := range []float64{10_000, 2000, 1000, 500, 250} {

@@ -22,5 +22,5 @@
 //
 // No constant was fitted to a real provider. Each says what it must satisfy, or that it is a judgement. Together they are
 // measured against simulated providers: by TestCallsThatExceedTheQuotaTakeTheLeastTime in package pace, which allows 1.15 times
-// the least possible time, and by the SDK workloads in docs/internals/load-tests.md.
+// the least possible time, and by the SDK workloads of make e2e-sdk.
 package quota

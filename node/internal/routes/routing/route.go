@@ -59,8 +59,7 @@ type Config struct {
 	HealthPath string
 	// Sticky keeps each user with one backend while that is healthy.
 	Sticky bool
-	// Replay resumes the WebSockets and streamed responses at Listen whose clients ask for it. See docs/guides/websockets.md and
-	// streamed-answers.md.
+	// Replay resumes the WebSockets and streamed responses at Listen whose clients ask for it. See docs/guides/replay.md.
 	Replay bool
 	// LoginCookie is the name of the cookie that tells apart the users of those sessions. It needs Replay. Prefer LoginPath.
 	LoginCookie string

@@ -163,7 +163,7 @@ func (in incident) mustLoseNone() bool {
 	return in.failure == "refused" || strings.HasPrefix(in.failure, "5")
 }
 
-// docs/internals/load-tests.md quotes the totals that this test logs. An entry with 4 retries is the default of v0.12.0.
+// This test logs how many jobs fail with the defaults, and with an entry that allows only 4 retries.
 func TestGeneratedOutages(t *testing.T) {
 	type totals struct{ Jobs, LostByDefault, LostWithFour int }
 	var covered, others totals

@@ -1,7 +1,10 @@
 package node
 
 import (
+	"go/ast"
+	"go/token"
 	"iter"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -90,6 +93,61 @@ func TestPagesNameNoRelease(t *testing.T) {
 	for path, text := range pages(t) {
 		if name := release.FindString(text); name != "" {
 			t.Errorf("%s names the release %s, which belongs in CHANGELOG.md", path, name)
+		}
+	}
+}
+
+// Each row of the guarantees names the test or the rule of the generated fleets that checks it.
+func TestGuaranteesNameTheirTests(t *testing.T) {
+	name := regexp.MustCompile(`Test\w+`)
+	exists := map[string]bool{}
+	for _, file := range Sources(t, token.NewFileSet()) {
+		for _, declaration := range file.Decls {
+			if function, ok := declaration.(*ast.FuncDecl); ok {
+				exists[function.Name.Name] = true
+			}
+		}
+	}
+	rows := 0
+	for line := range strings.Lines(maps.Collect(pages(t))["docs/operate/guarantees.md"]) {
+		if !strings.HasPrefix(line, "| ") || strings.HasPrefix(line, "| When |") {
+			continue
+		}
+		rows++
+		tests := name.FindAllString(line, -1)
+		if len(tests) == 0 && !strings.Contains(line, "| Fleets: ") {
+			t.Errorf("this row names no check: %s", line)
+		}
+		for _, test := range tests {
+			if !exists[test] {
+				t.Errorf("the guarantees name %s, which does not exist", test)
+			}
+		}
+	}
+	if rows == 0 {
+		t.Error("the guarantees have no rows")
+	}
+}
+
+// Clients, targets and receivers see these headers. Most of them need only an entry in the OpenAPI document.
+func TestPagesNameEveryHeader(t *testing.T) {
+	text := strings.Join(slices.Collect(maps.Values(maps.Collect(pages(t)))), "\n")
+	header := regexp.MustCompile(`X-Aqueduct-([\w-]+\w)|aqueduct ?\+ ?"([\w-]+)"`)
+	for _, folder := range []string{"internal/api", "internal/apiwire", "internal/worker/webhook", "internal/dispatch"} {
+		files, _ := filepath.Glob(folder + "/*.go") // the pattern is valid
+		if len(files) == 0 {
+			t.Errorf("%s has no sources", folder)
+		}
+		for _, path := range slices.DeleteFunc(files, func(path string) bool { return strings.HasSuffix(path, "_test.go") }) {
+			source, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, m := range header.FindAllStringSubmatch(string(source), -1) {
+				if name := "X-Aqueduct-" + m[1] + m[2]; !strings.Contains(text, name) {
+					t.Errorf("no page describes %s of %s", name, path)
+				}
+			}
 		}
 	}
 }
