@@ -238,7 +238,7 @@ type WebSocketConfig struct {
 	ConnectRPS             float64 `env:"AQUIFER_WS_CONNECT_RPS" envDefault:"20" auto:"true" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Highest rate of handshakes with backends; a backend can lower it. auto is 20, and unless the backend sets a rate, the node goes faster while handshakes stay quick."`
 	SlowStartRPS           float64 `env:"AQUIFER_WS_SLOW_START_RPS" hidden:"true" envDefault:"1" unit:"handshakes/s" min:"0.001" max:"1000000000" doc:"Rate of handshakes with a backend at the start and after a failed handshake. Each successful handshake doubles it."`
 
-	HoldSeconds     int `env:"AQUIFER_WS_HOLD_SECONDS" envDefault:"60" auto:"true" unit:"s" min:"0" max:"86400" doc:"How long a raw backend's connection stays open and recorded without a client. auto is 60 s, which each message restarts, for up to 10 minutes."`
+	HoldSeconds     int `env:"AQUIFER_WS_HOLD_SECONDS" envDefault:"60" auto:"true" unit:"s" min:"0" max:"86400" doc:"How long a raw backend's connection stays open and recorded without a client. auto is 60 s, or 5 minutes for a site's socket without a name. Each message restarts that time, for up to 10 minutes."`
 	HoldMaxSessions int `env:"AQUIFER_WS_HOLD_MAX_SESSIONS" envDefault:"1000" auto:"true" min:"1" max:"10000000" doc:"How many raw backend connections may stay open without a client. auto is 1,000, and rises with the limit on client sockets."`
 	HoldMaxBytes    int `env:"AQUIFER_WS_HOLD_MAX_BYTES" envDefault:"8388608" unit:"bytes" min:"1" max:"1073741824" doc:"How much the node records for a client that is away. It then stops reading from that client's backend."`
 }

@@ -33,6 +33,7 @@
 //
 // # Reordered
 //
+//   - A member starts on a backup that has earlier jobs of an order key.
 //   - A node that has restarted numbers an ordered job without having heard from an absent member, and has no Valkey.
 //     The order then depends on the nodes' clocks.
 //   - With copies in Valkey, a suspended node wakes after its takeover.

@@ -30,6 +30,13 @@ func TestSlowRequestIsExecutedOnceUnlessItIsIdempotent(t *testing.T) {
 	}
 }
 
+func TestProxyRepeatsAPOSTWhoseConnectionBreaks(t *testing.T) {
+	fixture.Play(t, func(t *testing.T, s *fixture.Stage) {
+		s.Target.Reply(nodetest.Reset(), nodetest.Text("again"))
+		fixture.WantStory(t, s.Settled(call(s, method("POST")).ID()), "completed 200: conn_reset 200; skipped")
+	})
+}
+
 func TestSlowPostWithoutAResponseFails(t *testing.T) {
 	for want, reply := range map[string]nodetest.Reply{"timeout": nodetest.Hang(), "conn_reset": nodetest.Reset().Late(10 * time.Second)} {
 		t.Run(want, func(t *testing.T) {

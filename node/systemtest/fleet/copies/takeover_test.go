@@ -230,6 +230,23 @@ func TestLastOfThreeWaitsForAnOperatorWithoutItsDefaultDeadlines(t *testing.T) {
 	}, func(c *node.Config) { c.QueuedTTLSeconds = 120 })
 }
 
+// Until the replacement has read what was taken, it waits for its holder, which responds.
+func TestReplacementIsNotAdvisedToForgetItsHolder(t *testing.T) {
+	run(t, "gossip", 3, func(w *world) {
+		w.backlog(3, 10*time.Second)
+		wipe(w.ward)
+		time.Sleep(2 * takeoverTime)
+		w.ward.Start()
+		for range 100 {
+			time.Sleep(50 * time.Millisecond)
+			if faults := w.faults(w.third); strings.Contains(faults, "cannot reach") {
+				w.t.Fatalf("the faults are %q", faults)
+			}
+		}
+		w.wantRuns(3)
+	})
+}
+
 func TestHandoffThatTheHolderMissedRunsNothingTwice(t *testing.T) {
 	run(t, "static", 3, func(w *world) {
 		w.backlog(20, 3*time.Minute)

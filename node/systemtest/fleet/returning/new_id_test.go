@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node"
+	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/nodetest"
 )
 
@@ -109,6 +110,30 @@ func TestLoneNodeKeepsItsJobsUnderANewID(t *testing.T) {
 			w.result(n, id)
 		})
 	}
+}
+
+func TestCopyOfALoneNodeRepeatsItsJobsAndLacksLaterOnes(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T, f *nodetest.Fleet) {
+		w := &world{Fleet: f, t: t, provider: "gossip", user: "u", target: f.Target("api.test"), hooks: f.Receiver("hooks.test")}
+		alone := func(c *node.Config) { c.Cluster.Enabled = false }
+		w.a = w.member("a")
+		w.a.Configure(alone)
+		w.start(w.a)
+		w.submit(w.a, "done", "", 20*time.Second)
+		cancelled := w.submit(w.a, "cancelled", "", 20*time.Second)
+		c := w.clone()
+		c.Configure(alone)
+
+		w.start(w.a)
+		w.cancel(w.a, cancelled)
+		later := w.submit(w.a, "later", "", 0)
+		w.wantRuns(2)
+		w.start(c)
+		w.wantRuns(4)
+		if _, err := c.Client().Get(t.Context(), later); !fault.Is(err, fault.NotFound) {
+			t.Errorf("the copy's lookup of a later job: %v", err)
+		}
+	})
 }
 
 func TestReplacementOnAFullDiskKeepsTheJobs(t *testing.T) {

@@ -35,7 +35,7 @@ paths:
       summary: List jobs from newest to oldest
       description: >-
         Without `user_id`, the request needs an admin token or a user token. A page ends early once its jobs have 1 MiB of user IDs, idempotency
-        keys and URLs, so follow `next_cursor` until it is absent.
+        keys and URLs, so follow `next_cursor` until it is absent. The command line and the clients for Python and TypeScript do that for you.
       parameters:
         - {$ref: "#/components/parameters/UserFilter"}
         - {$ref: "#/components/parameters/TargetFilter"}
@@ -224,6 +224,8 @@ paths:
       responses:
         "200":
           description: The result of the finished call.
+          headers:
+            X-Aqueduct-Lookup: {description: "`call`, also with an error. It tells the node from a site that serves any path.", schema: {type: string}}
           content:
             application/json:
               schema: {$ref: "#/components/schemas/KeyResult"}

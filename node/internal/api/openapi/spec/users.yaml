@@ -24,7 +24,7 @@ paths:
       tags: [proxy]
       summary: List one user's jobs, calls and sessions in the fleet, with usage and limits
       description: >-
-        Requires an admin token, or the user's own token. It reads at most 200 of the user's sessions. The limits and the running calls are the
+        The user's own token also works. It reads at most 200 of the user's sessions. The limits and the running calls are the
         current ones, whatever `before` says.
       security: [{bearerToken: [admin]}, {headerToken: [admin]}]
       parameters:
