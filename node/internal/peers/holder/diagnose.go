@@ -57,7 +57,7 @@ func (s *Service) SoleCopies() (n int) {
 	return n
 }
 
-// waitsFor returns the members whose silence keeps the node fenced, or nil.
+// waitsFor returns the members for which the fenced node waits, or nil.
 func (s *Service) waitsFor() []string {
 	if members := s.fence.waitsFor.Load(); members != nil && s.Fenced() {
 		return *members
@@ -68,7 +68,12 @@ func (s *Service) waitsFor() []string {
 // Diagnose adds the faults and notices of the copies to GET /fleet/health.
 func (s *Service) Diagnose(f *fleetwire.Findings) {
 	self, status := s.cfg.Self.ID, s.replicator.Status()
-	if silent := s.waitsFor(); silent != nil {
+	silent := s.waitsFor()
+	switch {
+	case silent == nil:
+	case s.fence.awaitsList.Load():
+		f.Noticef("Node %s holds back its copied jobs until it has learned from %s which of them were taken over.", self, silent[0])
+	default:
 		var commands []string
 		for _, id := range silent {
 			verb := "forget"

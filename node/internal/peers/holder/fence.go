@@ -30,6 +30,8 @@ type fence struct {
 	safeUntil atomic.Int64
 	// waitsFor holds the members whose silence has made that survey unsafe.
 	waitsFor atomic.Pointer[[]string]
+	// awaitsList means that nobody in waitsFor is silent. The node at most has yet to read its holder's taken list.
+	awaitsList atomic.Bool
 	// since is when the fence began, in Unix ms, or 0.
 	since     atomic.Int64
 	suspended replication.Suspended
@@ -70,6 +72,8 @@ func (s *Service) updateFence(v *survey) {
 	case s.wasTaken(mine.Holder) && !holderGone: // only the holder has the list
 		waitsFor = []string{mine.Holder}
 	}
+	_, holderResponds := v.responding[mine.Holder]
+	s.fence.awaitsList.Store(holderResponds && !v.outvoted())
 	s.fence.waitsFor.Store(&waitsFor)
 	// A node that is about to restore from a later holder must first compare its jobs with those copies.
 	_, restores := v.responding[reported.Holder.ID]
