@@ -37,7 +37,7 @@ func newMetrics(r prometheus.Registerer) metrics {
 		up: auto.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "aquifer_region_up",
 			Help: "1 if another region is live, 0 if it is down or asleep. On Fly.io, the scraper overwrites the label region, so query " +
-"peer_region.",
+				"peer_region.",
 		}, []string{"region", "peer_region"}),
 		latency: auto.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "aquifer_region_latency_seconds",

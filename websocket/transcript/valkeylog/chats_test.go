@@ -256,11 +256,13 @@ func TestUsersSessionsAreListedAfterAnEviction(t *testing.T) {
 	s.completeIndex(t.Context(), false)
 	mustAppend(t, s, "user:ada:s", result(1, ""))
 	server.Do("EXPIRE", s.userKeys("ada")[0], "100")
-	for i := range 200 {
+	// Valkey evicts the best of a few random keys, so it may pass over the index many times.
+	for i, exists := 0, int64(1); exists != 0; i++ {
+		if i == 5000 {
+			t.Fatal("the index was not evicted")
+		}
 		server.Do("SET", fmt.Sprint(i), kilobytes(100), "EX", "1000")
-	}
-	if n, _ := server.Do("EXISTS", s.userKeys("ada")[0]).AsInt64(); n != 0 {
-		t.Fatal("the index was not evicted")
+		exists, _ = server.Do("EXISTS", s.userKeys("ada")[0]).AsInt64()
 	}
 	if page, _, err := s.ListUser(t.Context(), "ada", "", 10); len(page) != 1 || err != nil {
 		t.Errorf("got %d sessions and %v", len(page), err)

@@ -17,7 +17,7 @@ func TestReferenceOfAPI(t *testing.T) {
 		r.writeSection(tag.Name, tag.Description)
 	}
 	r.paragraph("## Schemas")
-	for i := 0; i < len(r.schemas); i++ { // a schema adds those that it links to
+	for i := 0; i < len(r.schemas); i++ { //nolint:intrange // a schema adds those that it links to
 		r.writeSchema(r.schemas[i])
 	}
 	for name := range r.Components.Schemas {
