@@ -11,6 +11,7 @@ import (
 	"io"
 	"iter"
 	"log"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -56,7 +57,7 @@ func embed(dir string) error {
 	_ = mcp.Stdio(os.Stdin, io.Discard)
 	n, err := node.New(cfg, node.Deps{
 		NoListener: true, OpenStore: openStore, OnJobEvent: func(node.JobEvent) { events.Add(1) },
-		Adapters: []adapter.Adapter{ownAdapter{}, mcp.HTTP(), a2a.New(a2a.Config{})},
+		Adapters: []adapter.Adapter{ownAdapter{}, mcp.HTTP(), a2a.New(a2a.Config{})}, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		return err
