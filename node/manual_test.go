@@ -132,7 +132,7 @@ func TestGuaranteesNameTheirTests(t *testing.T) {
 // Clients, targets and receivers see these headers. Most of them need only an entry in the OpenAPI document.
 func TestPagesNameEveryHeader(t *testing.T) {
 	text := strings.Join(slices.Collect(maps.Values(maps.Collect(pages(t)))), "\n")
-	text += "X-Aqueduct-Credentials" // only nodes send it
+	const peersOnly = "X-Aqueduct-Credentials"
 	header := regexp.MustCompile(`X-Aqueduct-([\w-]+\w)|aqueductPrefix ?\+ ?"([\w-]+)"`)
 	for _, folder := range []string{"internal/api", "internal/apiwire", "internal/worker/webhook", "internal/dispatch"} {
 		files, _ := filepath.Glob(folder + "/*.go") // the pattern is valid
@@ -145,7 +145,7 @@ func TestPagesNameEveryHeader(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, m := range header.FindAllStringSubmatch(string(source), -1) {
-				if name := "X-Aqueduct-" + m[1] + m[2]; !strings.Contains(text, name) {
+				if name := "X-Aqueduct-" + m[1] + m[2]; name != peersOnly && !strings.Contains(text, name) {
 					t.Errorf("no page describes %s of %s", name, path)
 				}
 			}

@@ -174,7 +174,7 @@ func TestImage(t *testing.T) {
 
 // deploy/README.md describes every service of compose.yaml, and its commands use only existing services.
 // The optional load balancer is described with its recipe.
-func TestDockerPageMatchesComposeFile(t *testing.T) {
+func TestDeployReadmeMatchesComposeFile(t *testing.T) {
 	text, file := readFile(t, "../../deploy/README.md"), readCompose(t)
 	for _, name := range slices.Sorted(maps.Keys(file.Services)) {
 		if !strings.Contains(text, "`"+name+"`") {

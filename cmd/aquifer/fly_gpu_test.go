@@ -31,7 +31,7 @@ func TestFlyGPUExampleUsesTheNearestServerAndSpillsToAllRegions(t *testing.T) {
 	}
 }
 
-func TestDeployPageShowsTheFlyGPUExample(t *testing.T) {
+func TestFlyReadmeShowsTheGPUExample(t *testing.T) {
 	example := regexp.MustCompile(`(?m)^ *#.*\n`).ReplaceAllString(readFile(t, flyGPUExample), "")
 	if !strings.Contains(readFile(t, "../../deploy/fly/README.md"), example) {
 		t.Errorf("deploy/fly/README.md lacks:\n%s", example)

@@ -41,7 +41,7 @@ func TestKubernetesPodStartsAGossipNodeAndLetsItStop(t *testing.T) {
 	for _, v := range pod.Containers[0].Env {
 		env = append(env, v.Name+"="+expand.Replace(v.Value))
 	}
-	// The page creates the secret. Each value is 32 random bytes in base64.
+	// The recipe's README creates the secret. Each value is 32 random bytes in base64.
 	for i, m := range regexp.MustCompile(`--from-literal=(\w+)=`).FindAllStringSubmatch(readFile(t, "../../deploy/k8s/README.md"), -1) {
 		env = append(env, m[1]+"="+base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{byte(i)}, 32)))
 	}
