@@ -4,21 +4,27 @@ import (
 	"regexp"
 	"strconv"
 	"testing"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/job"
 )
 
-// completeLongAgo runs a job, and then expires its copy as the end of its minimum retention would.
-func (m *member) completeLongAgo(s client.Submission) string {
+// complete runs a job, and waits until its copy has the outcome.
+func (m *member) complete(s client.Submission) string {
 	w := m.w
 	w.t.Helper()
 	id := m.submit(s, "replicated")
 	w.until("the outcome is copied", func() bool { return w.field(id, "finished") == "1" })
-	w.Do("DEL", prefix+"job:"+id, prefix+"key:"+w.field(id, "key"))
-	w.Do("ZREM", prefix+"held:"+m.id, id)
 	return id
+}
+
+// expire deletes copies as the end of their minimum retention would. A running node may still have an update to send, which
+// writes the copy again.
+func (m *member) expire(ids ...string) {
+	for _, id := range ids {
+		m.w.Do("DEL", prefix+"job:"+id, prefix+"key:"+m.w.field(id, "key"))
+		m.w.Do("ZREM", prefix+"held:"+m.id, id)
+	}
 }
 
 // fail cancels a job before it runs.
@@ -67,8 +73,9 @@ func TestRepeatOfAnOldJobOfALostNodeIsADuplicate(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.start("a"), w.start("b")
 	payment, reused := w.job("ada", "payment"), w.job("ada", "reused")
-	paid, earlier := a.completeLongAgo(payment), a.completeLongAgo(reused)
+	paid, earlier := a.complete(payment), a.complete(reused)
 	a.die()
+	a.expire(paid, earlier)
 	w.Do("ZADD", prefix+"nodes", "1", "a") // its lease has lapsed
 
 	if !b.repeats(payment, paid) {
@@ -91,11 +98,13 @@ func TestEmptyDiskGetsItsOldIdempotencyKeysExceptTheDeletedOnes(t *testing.T) {
 	w := newWorld(t)
 	a := w.start("a")
 	payment, erased := w.job("ada", "payment"), w.job("bob", "erased")
-	paid, deleted := a.completeLongAgo(payment), a.completeLongAgo(erased)
+	paid, deleted := a.complete(payment), a.complete(erased)
+	a.expire(deleted)
 	if err := a.Delete(t.Context(), deleted); err != nil {
 		t.Fatal(err)
 	}
 	a.die()
+	a.expire(paid)
 	a = w.start("a")
 	if !a.repeats(payment, paid) || a.repeats(erased, deleted) {
 		t.Errorf("after the restore, the target has got %v", w.sent())
@@ -115,8 +124,7 @@ func TestHistoryGivesWayBeforeValkeyIsShortOfMemory(t *testing.T) {
 	w := newWorld(t)
 	a := w.start("a")
 	old, recent := a.fail(w.job("ada", "old")), a.fail(w.job("ada", "recent"))
-	a.completeLongAgo(w.job("ada", "payment"))
-	w.Do("ZADD", prefix+"history", "XX", strconv.FormatInt(time.Now().UnixMilli()-1, 10), old)
+	a.complete(w.job("ada", "payment"))
 	if w.number("ZCARD", prefix+"records") != 1 {
 		t.Fatal("the completed job has left no record")
 	}
@@ -127,7 +135,10 @@ func TestHistoryGivesWayBeforeValkeyIsShortOfMemory(t *testing.T) {
 	waiting := w.job("ada", "waiting")
 	waiting.DelayMS = 60_000
 	queued := a.submit(waiting, "replicated")
-	w.until("the history is gone", func() bool { return w.number("EXISTS", prefix+"records", prefix+"job:"+old) == 0 })
+	w.until("the history is gone", func() bool {
+		w.Do("ZADD", prefix+"history", "XX", "1", old) // each time, because a late update of the copy resets its age
+		return w.number("EXISTS", prefix+"records", prefix+"job:"+old) == 0
+	})
 	if w.number("EXISTS", prefix+"job:"+recent, prefix+"job:"+queued) != 2 {
 		t.Error("a job has lost its copy within its minimum retention")
 	}
