@@ -59,7 +59,7 @@ type response struct {
 
 // knownErrors lists the errors that keep their identity in a response. Add new ones at the end.
 func knownErrors() []error {
-	return []error{errClosed, errNewEpoch, errOldEpoch, replication.ErrNoLease, replication.ErrInUse, errRunning}
+	return []error{errClosed, errNewEpoch, errOldEpoch, replication.ErrNoLease, replication.ErrInUse, errRunning, errNoCopies}
 }
 
 // ServeHTTP serves Path.

@@ -9,6 +9,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/display"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/peers/replication"
 	"github.com/aquifer-fleet/aquifer/node/job"
@@ -23,6 +24,10 @@ const stepTime = 3 * time.Second
 
 // errRunning means that the ward has renewed its lease.
 var errRunning = errors.New("the node is running")
+
+// errNoCopies means that the ward's last holder has nothing of it. That holder has lost its disk, or has dropped the
+// copies because the ward ran without replication.
+var errNoCopies = errors.New("the holder has no copies of the node")
 
 // scope selects the copies of a takeover. Its values are sent to peers.
 type scope uint8
@@ -78,9 +83,12 @@ func (s *Service) takeOverAll(ctx context.Context, node string, q takeoverReques
 
 // serveTakeover runs a step of an operator's takeover. The first waits for a few renewals, to see that the ward is gone.
 func (s *Service) serveTakeover(ctx context.Context, node string, q takeoverRequest) (takeoverProgress, error) {
+	if !s.store.isOpen() {
+		return takeoverProgress{}, errClosed
+	}
 	w := s.store.ward(node)
 	if w == nil {
-		return takeoverProgress{}, errClosed
+		return takeoverProgress{}, errNoCopies
 	}
 	if q.From.List == 0 && w.record.Load().Token != "" {
 		q.silence = s.replicator.StaleAfter()
@@ -254,6 +262,10 @@ func (g group) TakeOver(ctx context.Context, node string, all bool) (int, error)
 		switch {
 		case errors.Is(err, errRunning):
 			return q.From.Moved, replication.IsRunning(node)
+		case errors.Is(err, errNoCopies):
+			return q.From.Moved, fault.New(fault.NotFound, "node %q no longer has copies at its holder %s; "+
+				"start it again with its data, or give up its jobs with `aquifer cluster forget %s`",
+				node, p.Holder.ID, display.ShellWord(node))
 		case err != nil:
 			return q.From.Moved, fault.Wrap(fault.Unavailable, err,
 				"the takeover did not finish at node "+p.Holder.ID+", which has the copies and must be running")
@@ -278,6 +290,9 @@ func (s *Service) TakeOverBeforeForget(ctx context.Context, node string) (tookOv
 		return false, nil
 	}
 	_, err := group{s}.TakeOver(ctx, node, false)
+	if fault.Is(err, fault.NotFound) {
+		return false, nil
+	}
 	return err == nil, err
 }
 
