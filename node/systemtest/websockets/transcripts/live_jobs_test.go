@@ -104,7 +104,8 @@ func TestLiveJobStartsAnewInAnotherRegionAfterACrash(t *testing.T) {
 	run(t, func(_ *testing.T, w *world) {
 		ams, iad := w.twoRegions()
 		model := w.Target("model.test")
-		model.Reply(unfinished("The first run"), streamed("Grüße 🌍").Trickle(20*time.Millisecond))
+		// The second run lasts until ams has seen iad return. A shorter one could show only its final event.
+		model.Reply(unfinished("The first run"), streamed("Grüße 🌍").Trickle(500*time.Millisecond))
 		p := w.openPage(ams, "chat")
 		defer p.conn.CloseNow()
 		w.submitLive(iad, model.URL("/"), "chat", func(s *client.Submission) { s.DelayMS = 100_000 })
