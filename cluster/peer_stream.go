@@ -7,16 +7,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 )
 
 // ErrNotAccepted means that a member has certainly not acted on the request of Open.
 var ErrNotAccepted = errors.New("the member has not accepted the request")
-
-// openWait is longer than any attempt's timeout.
-const openWait = 48 * time.Hour
 
 // Open sends a signed POST to one member, and returns the body of its 200 response, which the caller must close. The
 // response may take any time, as long as the member responds to probes.
@@ -26,7 +22,7 @@ func (f *Forwarder) Open(ctx context.Context, id, path string, body []byte) (io.
 		return nil, fmt.Errorf("%w: %s is not a member", ErrNotAccepted, id)
 	}
 	ctx, cancel := context.WithCancelCause(liveness.WithKind(ctx, liveness.Patient))
-	resp, err := f.request(ctx, m, http.MethodPost, path, Call{Body: body, ExtraWait: openWait})
+	resp, err := f.request(ctx, m, http.MethodPost, path, Call{Body: body})
 	if err == nil && resp.StatusCode == http.StatusOK {
 		watch := f.liveness.Watch(m.peer(), liveness.Patient, cancel)
 		return &openBody{f: f, ctx: ctx, cancel: cancel, resp: resp, watch: watch}, nil

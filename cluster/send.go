@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"time"
 
 	"github.com/aquifer-fleet/aquifer/internal/network/dialerr"
 	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
@@ -59,8 +60,15 @@ func (a *peerResponse) discard() {
 	a.close()
 }
 
-// request sends a request of this node's own to a member. See send.
+// patientWait is longer than any attempt's timeout.
+const patientWait = 48 * time.Hour
+
+// request sends a request of this node's own to a member. See send. A Patient request waits for as long as the member
+// responds to probes.
 func (f *Forwarder) request(ctx context.Context, m Member, method, path string, c Call) (*peerResponse, error) {
+	if liveness.KindOf(ctx) == liveness.Patient {
+		c.ExtraWait = patientWait
+	}
 	r, err := http.NewRequestWithContext(ctx, method, m.Address+path, http.NoBody)
 	if err != nil {
 		return nil, err

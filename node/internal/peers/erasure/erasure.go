@@ -25,6 +25,7 @@ import (
 
 	"github.com/aquifer-fleet/aquifer/internal/chans"
 	"github.com/aquifer-fleet/aquifer/internal/ctxtime"
+	"github.com/aquifer-fleet/aquifer/internal/network/liveness"
 	"github.com/aquifer-fleet/aquifer/node/client"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
@@ -194,11 +195,7 @@ func (s *Service) ask(ctx context.Context, q round) (sum round, _ error) {
 		}
 		part := q
 		part.Scope = scope
-		got, err := exchange.Send(ctx, peers, cmp.Or(to.Node, to.Region), Path, part)
-		if errors.Is(err, errors.ErrUnsupported) {
-			err = errOlderRelease
-		}
-		return got, err
+		return part.send(ctx, peers, cmp.Or(to.Node, to.Region))
 	}
 	timeout := surveyTimeout
 	if q.Erases {
@@ -218,6 +215,18 @@ func (s *Service) ask(ctx context.Context, q round) (sum round, _ error) {
 		sum.add(part)
 	}
 	return sum, nil
+}
+
+// send has a member or a region run a round.
+func (r *round) send(ctx context.Context, peers exchange.Peers, to string) (round, error) {
+	if r.Erases { // a user with many jobs takes longer than the timeout of an ordinary request
+		ctx = liveness.WithKind(ctx, liveness.Patient)
+	}
+	got, err := exchange.Send(ctx, peers, to, Path, *r)
+	if errors.Is(err, errors.ErrUnsupported) {
+		err = errOlderRelease
+	}
+	return got, err
 }
 
 // missesOf describes the nodes and regions that may hold something of a user, and have not responded.
