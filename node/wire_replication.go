@@ -54,7 +54,7 @@ func (w *storageWiring) addReplication() error {
 		Routes: routes,
 		Ready:  r.Ready,
 		Configure: func(c *api.Config) {
-			c.Orphan, c.TakeOver = r.Orphan, r.Group().TakeOver
+			c.NodeID, c.Orphan, c.TakeOver = w.cfg.memberID(), r.Orphan, r.Group().TakeOver
 			c.CheckAbsent, c.Unrestored, c.ConfirmCancelled = r.CheckAbsent, r.Unrestored, r.ConfirmCancelled
 		},
 		Run:  r.Run,

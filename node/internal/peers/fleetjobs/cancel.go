@@ -2,11 +2,14 @@ package fleetjobs
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/fault"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/groups"
@@ -36,7 +39,8 @@ func (s *Service) CancelJob(ctx context.Context, from Origin, id job.ID) (found 
 }
 
 // Cancel cancels one page of the unfinished jobs that match a CancelFilter. If a job cannot be cancelled now, the
-// cursor leads to that job, or its rejection is the error if no other job was cancelled.
+// cursor leads to that job, or its rejection is the error if no other job was cancelled. A node that has
+// cancelled a job, but not its copy, counts as skipped.
 //
 // With webhook=pending, it drops the pending webhooks of finished jobs instead.
 func (s *Service) Cancel(ctx context.Context, from Origin, f Filter) (ChangePage, error) {
@@ -66,6 +70,11 @@ func (s *Service) cancelPage(ctx context.Context, from Origin, f Filter) (Change
 	})
 	page := ChangePage{Cancelled: []string{}}
 	for i, j := range found.Jobs {
+		if node, ok := s.unconfirmedAt(errs[i]); ok { // a repeat would not select the job again
+			if errs[i] = nil; !slices.Contains(found.Skipped, node) {
+				found.Skipped = append(found.Skipped, node)
+			}
+		}
 		if errs[i] != nil {
 			continue
 		}
@@ -83,6 +92,19 @@ func (s *Service) cancelPage(ctx context.Context, from Origin, f Filter) (Change
 	page.PageEnd = found.end()
 	page.SkippedNodes = s.withAbsentWithCopies(page.SkippedNodes)
 	return page, nil
+}
+
+// unconfirmedAt returns the job's node if err is the fault of its ConfirmCancelled. A peer sends only the text.
+func (s *Service) unconfirmedAt(err error) (SkippedNode, bool) {
+	f, ok := errors.AsType[*fault.Error](err)
+	if !ok || !strings.Contains(f.Detail, "not yet in its copy") {
+		return SkippedNode{}, false
+	}
+	node := SkippedNode{NodeID: s.cfg.NodeID, Error: "its jobs are cancelled, but their copies are not yet"}
+	if peer, ok := errors.AsType[*PeerError](err); ok {
+		node.NodeID = peer.Reply.Header.Get(cluster.OwnerHeader)
+	}
+	return node, true
 }
 
 // cancelAll returns the result of cancel for each job.

@@ -115,8 +115,10 @@ type Deps struct {
 	// Region is the node's own region. It is required with Regions.
 	Region string
 
-	// The remaining fields are nil without replication.
+	// The remaining fields are zero without replication.
 
+	// NodeID is this node's ID.
+	NodeID string
 	// Unrestored returns this node's ID while it may have jobs to restore.
 	Unrestored func() string
 	// CheckAbsent returns a fault if a job that no node has found may have a copy.
