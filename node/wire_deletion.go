@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -32,6 +33,9 @@ func (d jobDeleter) delete(ctx context.Context, keys map[job.ID]job.Key) error {
 	ids := slices.Collect(maps.Keys(stored))
 	if err := cmp.Or(d.local.Delete(ctx, ids), d.storage.local.Sync(ctx)); err != nil {
 		_ = d.updateValkey(ctx, stored) // some jobs may be gone; the store's error is the one to report
+		if errors.Is(err, store.ErrFull) {
+			return fault.Wrap(fault.Unavailable, err, "the disk is too full to delete jobs; delete other files on it, or enlarge it")
+		}
 		return fault.Wrap(fault.Unavailable, err, "the store cannot delete jobs now")
 	}
 	d.jobs.regionKeys.Deleted(stored)
