@@ -142,6 +142,9 @@ func TestCancelAndRedriveAJob(t *testing.T) {
 
 	p.visit("#/jobs/" + strings.Repeat("0", 32))
 	p.see("Job not found")
+	if banner := evaluate[string](p, `document.getElementById("banner").innerText`); banner != "" {
+		t.Errorf("the page of an unknown job shows the error %q", banner)
+	}
 	p.visit("#/jobs?target=a/b")
 	p.see("target must be host or host:port")
 }

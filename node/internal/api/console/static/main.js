@@ -86,7 +86,7 @@ function showPage(next, route) {
   if (previous?.page !== next.page) view.replaceChildren();
   render(view, next.page.view(next.data, route));
   showStatus(route.stats.draining ? badge("draining") : badge("connected", "good"));
-  render(element("scope"), scopeControl(next.page.fixedScope, next.data));
+  render(element("scope"), scopeControl(next.page.fixedScope, next.data ?? {}));
   document.title = `${next.page.title} · Aquifer`;
   if (previous && previous.hash !== next.hash) {
     view.querySelector("form")?.reset(); // shows the filters of the new URL
