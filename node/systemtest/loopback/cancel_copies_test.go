@@ -16,7 +16,7 @@ func TestCancellationByFilterReportsJobsWhoseCopiesItHasNotReached(t *testing.T)
 	w.Pause()
 	got := n.do(http.MethodPost, "/jobs/cancel?all=true", "")
 	w.Resume()
-	for _, want := range []string{`"cancelled":["` + id, `"node_id":"a"`, "their copies are not yet"} {
+	for _, want := range []string{`"cancelled":["` + id, `"node_id":"a"`, "their copies are not yet", `"may_still_run":true`} {
 		if got.code != http.StatusOK || !strings.Contains(got.body, want) {
 			t.Errorf("got %d %s, want 200 with %s", got.code, got.body, want)
 		}

@@ -24,17 +24,19 @@ type Copies interface {
 }
 
 // writeCopy copies the record of an operation. If that fails, the operation is only in the tables of the nodes.
-func (s *Service) writeCopy(ctx context.Context, id string) {
+func (s *Service) writeCopy(ctx context.Context, id string) (failed bool) {
 	r, found := s.cfg.Table.Get(operationKind, id)
 	if s.cfg.Copies == nil || !found {
-		return
+		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
 	value, _ := cbor.Marshal(r) // a Record always encodes
-	if err := s.cfg.Copies.WriteOperation(ctx, value, r.Expires); err != nil {
+	err := s.cfg.Copies.WriteOperation(ctx, value, r.Expires)
+	if err != nil {
 		s.cfg.Logger.Warn("could not copy a stored operation to Valkey", "operation", id, "error", err)
 	}
+	return err != nil
 }
 
 // Restore adds the operations from their copies. Call it before the node starts or adopts jobs. It needs Config.Copies.

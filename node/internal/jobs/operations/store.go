@@ -74,16 +74,20 @@ func (s *Service) Store(ctx context.Context, r Request, began time.Time, missed 
 	o := Outcome{ID: s.put(r, at, awaited)}
 	var probing sync.WaitGroup
 	probing.Go(func() { o.Stopped = s.stopped(ctx, missed) })
-	probing.Go(func() { s.writeCopy(ctx, o.ID) })
+	var uncopied bool
+	probing.Go(func() { uncopied = s.writeCopy(ctx, o.ID) })
 	lacking, err := s.cfg.Table.Confirmed(ctx, fanout.Fleet, s.cfg.Peers)
 	probing.Wait()
-	if err != nil && len(lacking) >= len(s.cfg.Peers.LeftOut(fanout.Node)) {
+	atNoPeer := len(lacking) >= len(s.cfg.Peers.LeftOut(fanout.Node))
+	if err != nil && atNoPeer {
 		o.ID = "" // it is in effect, but on no disk
 	}
 	switch {
 	case len(missed) == 0:
 	case o.ID == "":
 		o.MayStillRun = true
+	case uncopied && atNoPeer && slices.Contains(missed, s.cfg.Self.ID):
+		o.MayStillRun = true // the copies of this node's jobs would outlast its disk, but the operation would not
 	default:
 		o.MayStillRun = s.mayRunWithout(ctx, missed, fanout.Names(lacking), o.Stopped)
 	}

@@ -104,6 +104,7 @@ func (r *Replicator) ConfirmCancelled(ctx context.Context, j *job.Job) error {
 	if confirmed {
 		return nil
 	}
+	// Package fleetjobs recognizes this fault by its text, which is all that a peer sends.
 	return &fault.Error{Kind: fault.Unavailable, Detail: "the job is cancelled on its node, but not yet in its copy", RetryAfter: time.Second}
 }
 

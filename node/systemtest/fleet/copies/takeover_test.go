@@ -357,3 +357,20 @@ func TestTakeoverAppliesTheCancellationOfADeadNodesJob(t *testing.T) {
 		}
 	})
 }
+
+func TestCancellationByFilterThatMissedTheCopiesAppliesAfterATakeover(t *testing.T) {
+	run(t, "static", 3, func(w *world) {
+		ids := w.backlog(3, time.Minute)
+		w.Net.Cut(w.ward.Machine, w.holder.Machine)
+		for _, err := range w.third.Client().CancelMatching(w.ctx(), client.Query{UserID: w.user}) {
+			if err != nil {
+				w.t.Fatal(err)
+			}
+		}
+		wipe(w.ward)
+		w.Net.Heal(w.ward.Machine, w.holder.Machine)
+		time.Sleep(2 * takeoverTime)
+		w.wantStatus(w.third, job.Failed, ids...)
+		w.wantRuns(0)
+	})
+}
