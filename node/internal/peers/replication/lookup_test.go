@@ -27,12 +27,14 @@ func TestCancellationOnAnEmptyDiskWaitsForValkey(t *testing.T) {
 	if cancelled() {
 		t.Fatal("cancelled without Valkey")
 	}
-	q := client.Query{UserID: "u", Totals: new(client.Totals)}
-	for id, err := range a.CancelMatching(t.Context(), q) {
-		t.Errorf("a cancellation by filter has yielded %q, %v", id, err)
+	q := client.Query{UserID: "u"}
+	var last error
+	for _, err := range a.CancelMatching(t.Context(), q) {
+		last = err
 	}
-	if q.Totals.OperationID == "" {
-		t.Error("the cancellation by filter is not stored")
+	// Only this disk has the operation, so the job would run after another start on an empty one.
+	if skipped, ok := errors.AsType[*client.SkippedNodesError](last); !ok || skipped.OperationID == "" {
+		t.Errorf("a cancellation by filter returned %v, want a stored operation whose jobs may still run", last)
 	}
 	a.cable.mend()
 	w.until("the job is cancelled", func() bool { j, _ := a.Get(t.Context(), id); return j.Reason == job.ReasonCancelled })
