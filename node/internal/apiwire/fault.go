@@ -21,3 +21,7 @@ func AsFault(err error) *fault.Error {
 		return fault.Wrap(fault.Internal, err, "")
 	}
 }
+
+// CancellationNotCopied is the detail of the fault for a job whose copy could still run. A peer's fault has no code, so
+// nodes recognize it by this text. That of v0.13.0 continues after it.
+const CancellationNotCopied = "the job is cancelled on its node, but not yet in its copy"

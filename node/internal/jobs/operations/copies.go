@@ -24,10 +24,10 @@ type Copies interface {
 }
 
 // writeCopy copies the record of an operation. If that fails, the operation is only in the tables of the nodes.
-func (s *Service) writeCopy(ctx context.Context, id string) (failed bool) {
+func (s *Service) writeCopy(ctx context.Context, id string) error {
 	r, found := s.cfg.Table.Get(operationKind, id)
 	if s.cfg.Copies == nil || !found {
-		return false
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
@@ -36,7 +36,7 @@ func (s *Service) writeCopy(ctx context.Context, id string) (failed bool) {
 	if err != nil {
 		s.cfg.Logger.Warn("could not copy a stored operation to Valkey", "operation", id, "error", err)
 	}
-	return err != nil
+	return err
 }
 
 // Restore adds the operations from their copies. Call it before the node starts or adopts jobs. It needs Config.Copies.

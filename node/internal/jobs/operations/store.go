@@ -74,8 +74,8 @@ func (s *Service) Store(ctx context.Context, r Request, began time.Time, missed 
 	o := Outcome{ID: s.put(r, at, awaited)}
 	var probing sync.WaitGroup
 	probing.Go(func() { o.Stopped = s.stopped(ctx, missed) })
-	var uncopied bool
-	probing.Go(func() { uncopied = s.writeCopy(ctx, o.ID) })
+	var copyErr error
+	probing.Go(func() { copyErr = s.writeCopy(ctx, o.ID) })
 	lacking, err := s.cfg.Table.Confirmed(ctx, fanout.Fleet, s.cfg.Peers)
 	probing.Wait()
 	atNoPeer := len(lacking) >= len(s.cfg.Peers.LeftOut(fanout.Node))
@@ -86,7 +86,7 @@ func (s *Service) Store(ctx context.Context, r Request, began time.Time, missed 
 	case len(missed) == 0:
 	case o.ID == "":
 		o.MayStillRun = true
-	case uncopied && atNoPeer && slices.Contains(missed, s.cfg.Self.ID):
+	case copyErr != nil && atNoPeer && slices.Contains(missed, s.cfg.Self.ID):
 		o.MayStillRun = true // the copies of this node's jobs would outlast its disk, but the operation would not
 	default:
 		o.MayStillRun = s.mayRunWithout(ctx, missed, fanout.Names(lacking), o.Stopped)
@@ -231,7 +231,7 @@ func (s *Service) Withdraw(ctx context.Context, id string) (missing []string, _ 
 	if !op.Withdrawn {
 		s.cfg.Table.Put(Operation{ID: id, Expires: op.Expires, Withdrawn: true}.record())
 	}
-	s.writeCopy(ctx, id)
+	_ = s.writeCopy(ctx, id) // it logs a failure
 	lacking, err := s.cfg.Table.Confirmed(ctx, fanout.Fleet, s.cfg.Peers)
 	return fanout.Names(lacking), err
 }

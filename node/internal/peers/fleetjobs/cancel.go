@@ -12,6 +12,7 @@ import (
 	"github.com/aquifer-fleet/aquifer/cluster"
 	"github.com/aquifer-fleet/aquifer/internal/wire/waitreason"
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/groups"
 	"github.com/aquifer-fleet/aquifer/node/internal/jobs/operations"
 	"github.com/aquifer-fleet/aquifer/node/internal/worker/progress"
@@ -71,7 +72,8 @@ func (s *Service) cancelPage(ctx context.Context, from Origin, f Filter) (Change
 	page := ChangePage{Cancelled: []string{}}
 	for i, j := range found.Jobs {
 		if node, ok := s.unconfirmedAt(errs[i]); ok { // a repeat would not select the job again
-			if errs[i] = nil; !slices.Contains(found.Skipped, node) {
+			errs[i] = nil
+			if !slices.Contains(found.Skipped, node) {
 				found.Skipped = append(found.Skipped, node)
 			}
 		}
@@ -94,10 +96,10 @@ func (s *Service) cancelPage(ctx context.Context, from Origin, f Filter) (Change
 	return page, nil
 }
 
-// unconfirmedAt returns the job's node if err is the fault of its ConfirmCancelled. A peer sends only the text.
+// unconfirmedAt returns the job's node if err is the fault of its ConfirmCancelled.
 func (s *Service) unconfirmedAt(err error) (SkippedNode, bool) {
 	f, ok := errors.AsType[*fault.Error](err)
-	if !ok || !strings.Contains(f.Detail, "not yet in its copy") {
+	if !ok || !strings.Contains(f.Detail, apiwire.CancellationNotCopied) {
 		return SkippedNode{}, false
 	}
 	node := SkippedNode{NodeID: s.cfg.NodeID, Error: "its jobs are cancelled, but their copies are not yet"}

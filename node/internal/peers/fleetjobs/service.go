@@ -117,7 +117,7 @@ type Deps struct {
 
 	// The remaining fields are zero without replication.
 
-	// NodeID is this node's ID.
+	// NodeID names this node among the skipped ones while its copies lack a cancellation.
 	NodeID string
 	// Unrestored returns this node's ID while it may have jobs to restore.
 	Unrestored func() string

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/aquifer-fleet/aquifer/node/fault"
+	"github.com/aquifer-fleet/aquifer/node/internal/apiwire"
 	"github.com/aquifer-fleet/aquifer/node/job"
 	"github.com/aquifer-fleet/aquifer/node/store"
 )
@@ -104,8 +105,7 @@ func (r *Replicator) ConfirmCancelled(ctx context.Context, j *job.Job) error {
 	if confirmed {
 		return nil
 	}
-	// Package fleetjobs recognizes this fault by its text, which is all that a peer sends.
-	return &fault.Error{Kind: fault.Unavailable, Detail: "the job is cancelled on its node, but not yet in its copy", RetryAfter: time.Second}
+	return &fault.Error{Kind: fault.Unavailable, Detail: apiwire.CancellationNotCopied, RetryAfter: time.Second}
 }
 
 // LostSince reports whether this process has seen Valkey lose data after a time in Unix ms. TakenOver then proves nothing about a node
